@@ -27,14 +27,11 @@ extension Controller {
             case .operation(let id):
                 operationOutcome(id, outcome, now: now, into: &effects)
             case .handoverCheck(let id): diskChecked(on: node, for: id, outcome)
-            case .restored(let id, let shard):
-                restoredOutcome(id, shard, outcome, now: now, into: &effects)
+            case .subject(let subject, let id):
+                run(id, now: now, into: &effects) {
+                    $0.commandEnded(outcome, about: subject, $1, in: $2, now: now)
+                }
             case .source(let target): restoreSources.observe(outcome, of: target)
-            case .marked(let id, let group): markOutcome(id, group, outcome, now: now)
-            case .reconciled(let id, let group):
-                reconciliationOutcome(id, group, outcome, now: now)
-            case .reclaimed(let id, let table):
-                claimOutcome(id, table, outcome, now: now, into: &effects)
             case .removal(let replica):
                 removalOutcome(replica, outcome.error, now: now, into: &effects)
             case .former(let id):

@@ -63,15 +63,9 @@ struct Outbox: Sendable {
         case name(TableID, TableID)
         case operation(OperationID)
         case handoverCheck(OperationID)
-        /// A shard of a table that the operation restores.
-        case restored(OperationID, ShardID)
+        /// The outcome goes to `OperationMachine.commandEnded`.
+        case subject(PendingCommands.Subject, of: OperationID)
         case source(RestoreSources.Target)
-        /// The mark that a backup of the data waits for.
-        case marked(OperationID, GroupID)
-        /// What the group holds, or a command that repairs that.
-        case reconciled(OperationID, GroupID)
-        /// The name of a table, whose claim a revival may have lost.
-        case reclaimed(OperationID, TableID)
         case flush
         case hold
         case removal(ReplicaID)

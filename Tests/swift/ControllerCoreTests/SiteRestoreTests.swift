@@ -56,8 +56,8 @@ import Testing
         var (sources, outbox) = (RestoreSources(), Outbox())
         func order() -> ErrorCode? {
             sources.order(
-                NodeID(1), toRead: ShardID(1), work, of: OperationID(1), &outbox, now: .origin)?
-                .code
+                NodeID(1), toRead: ShardID(1), work, of: OperationID(1), &outbox, now: .origin)
+            return sources.obstacle(toReading: ShardID(1), work, of: OperationID(1))?.code
         }
         #expect(order() == .unavailable)
         sources.keep(RestoreSource.Secrets(keys: "key"), for: OperationID(1))

@@ -139,7 +139,7 @@ import ValueCore
         let lost = simulation.nodes.indices.dropFirst()
         simulation.operate(1, Self.swap)
         for node in lost { simulation.crash(node: node) }
-        simulation.run(for: Controller.swapTimeout + .milliseconds(500))
+        simulation.run(for: TableSwap.timeout + .milliseconds(500))
         for node in lost { simulation.start(node: node) }
         simulation.run(for: .seconds(5))
         #expect(Self.steps(simulation) == [.failed])

@@ -129,7 +129,7 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
     }
 
     @Test func allVerificationsOfARestoreCountUntilTheRateIncludesThem() {
-        var progress = RestoreProgress([2, 3, 4].map { .init(ShardID($0), .taking) })
+        var progress = RestoreProgress([2, 3, 4].map { .init(ShardID($0), .creating) })
         progress.begin(.init(ShardID(1), .verifying), now: at(7))
         #expect(progress.bytesToVerify(of: 400) == 400 && progress.copiedAt == nil)
         progress.bytes = 100

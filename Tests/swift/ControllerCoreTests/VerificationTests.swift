@@ -10,6 +10,7 @@ import Testing
 private struct DescribedCluster: VerifiedCluster {
     var shards: [VerifiedShard] = []
 
+    var quorumTableCount: Int { 0 }
     var verifiableShards: [Shard] { shards.map(\.shard) }
 
     func verifiedShard(_ id: ShardID) -> VerifiedShard? { shards.first { $0.shard.id == id } }
@@ -59,9 +60,10 @@ private struct DescribedCluster: VerifiedCluster {
 private struct Run {
     var cluster = DescribedCluster()
     var verification = TableVerification(
-        VerificationRecord(tables: TableID(0)...TableID(9), named: nil), now: .origin)
+        VerificationRecord(tables: TableID(0)...TableID(9), named: nil))
     var now = Instant.origin
-    private var commands: UInt64 = 0
+    private let operation = OperationSnapshot(
+        OperationRecord(kind: .verifyTables, step: .verifying))
 
     /// The shards for which it sends a command. Leaders confirm them if `confirms` is set.
     mutating func advance(by seconds: UInt64 = 0, confirms: Bool = true) -> [UInt32] {
@@ -69,12 +71,12 @@ private struct Run {
         var inspected: [UInt32] = []
         // The second step follows a change of the shards that the first has noticed.
         for _ in 0..<2 {
-            for case .inspect(let shard, _) in verification.advance(in: cluster, now: now) {
-                commands += 1
-                verification.didSend(commands, for: shard.id)
-                let outcome = CommandOutcome(id: commands, controllerTerm: Term(1), error: nil)
-                if confirms { verification.observe(outcome) }
-                inspected.append(shard.id.rawValue)
+            let actions = verification.advance(operation, in: cluster, now: now)
+            for case .request(.shard(_, .inspect(let shard, _)), _, let subject) in actions {
+                inspected.append(shard.rawValue)
+                guard confirms else { continue }
+                _ = verification.commandEnded(
+                    .success, about: subject, operation, in: cluster, now: now)
             }
         }
         return inspected
@@ -108,7 +110,7 @@ private struct Run {
         #expect(run.advance() == [2] && run.verification.percent == 33)
 
         // A new controller repeats only what the record lacks.
-        run.verification = TableVerification(run.verification.record, now: run.now)
+        run.verification = TableVerification(run.verification.record)
         #expect(run.advance() == [2, 1])
         run.cluster.report(2)
         run.cluster.report(1, at: 21)
@@ -119,7 +121,7 @@ private struct Run {
     @Test func theUpperHalfOfASplitIsNotSkipped() {
         var run = Run.ofOneShard()
         run.cluster.set(5, table: 2, "", nil, group: 1)
-        run.verification = TableVerification(run.verification.record, now: run.now)
+        run.verification = TableVerification(run.verification.record)
         #expect(run.advance() == [1])
         run.cluster.set(1, "", "m", group: 1)
         run.cluster.set(2, "m", nil, group: 1)
@@ -187,7 +189,7 @@ private struct Run {
         run.cluster[1].competitor = OperationID(4)
         // A stop would also hold the copy of a move.
         var paused = run.verification
-        #expect(paused.suspend(in: run.cluster) == [])
+        #expect(paused.suspend(in: run.cluster).heldShards == [])
         #expect(run.advance(by: 100) == [])
         run.cluster[1].competitor = nil
         #expect(run.advance() == [1])
@@ -195,7 +197,7 @@ private struct Run {
         #expect(run.advance() == [1])
         run.cluster[1].liveReplicas[1].incarnation += 1
         #expect(run.advance() == [1])
-        #expect(run.verification.suspend(in: run.cluster) == [.stop(run.cluster[1].shard)])
+        #expect(run.verification.suspend(in: run.cluster).heldShards == [ShardID(1)])
     }
 
     @Test func eachTimeoutDoublesTheNextWait() {

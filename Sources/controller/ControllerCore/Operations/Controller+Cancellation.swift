@@ -53,11 +53,7 @@ extension Controller {
             }
         }
         switch record.kind {
-        case .restore, .reconcile: break
-        case .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive:
-            if record.kind == .verifyBackup || record.kind == .verifyData {
-                effects.append(.verifyNoMore(id))
-            }
+        case .transfer:
             finish(
                 OperationChange(record: record), as: .cancelled, "stopped by the operator",
                 now: now, into: &effects)
@@ -81,12 +77,9 @@ extension Controller {
             save(
                 OperationChange(record: record, released: record.old.node), now: now,
                 into: &effects)
-        case .rebalance: save(OperationChange(record: record), now: now, into: &effects)
-        case .swapTables: abortSwap(record, "stopped by the operator", now: now, into: &effects)
-        case .verifyTables: cancelVerification(record, now: now, into: &effects)
-        case .restoreTable, .drill: cancelRestore(record, now: now, into: &effects)
         case .split, .move, .merge:
             cancelShards(status, record, now: now, into: &effects)
+        default: break
         }
     }
 }

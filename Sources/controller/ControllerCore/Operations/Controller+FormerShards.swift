@@ -67,7 +67,7 @@ extension Controller {
             return forget(status, "was deleted with its group", now: now, into: &effects)
         }
         if record.departure == .handedOver {
-            if let recovery = recovery(endangering: record) {
+            if let recovery = operations.recovery(endangering: record, in: shards) {
                 return note("waits for the quorum recovery in operation \(recovery)", ofFormer: id)
             }
         } else if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {

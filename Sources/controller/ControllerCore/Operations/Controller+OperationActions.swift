@@ -12,7 +12,8 @@ extension Controller {
             reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied,
             lastCopyTime: .milliseconds(min(copyTime, 86_400_000)),
             isDue: now >= status.sendAgainAt, isConfirmed: status.isConfirmed,
-            isAwaitingOutcome: status.command != 0, note: status.note)
+            isAwaitingOutcome: status.command != 0, note: status.note,
+            isStoring: status.isStoring)
     }
 
     /// Calls the operation's machine, keeps its new state, and then carries out the actions that it returned.
@@ -84,6 +85,41 @@ extension Controller {
                     into: &effects)
             case .note(let text): operations.note(text, of: id)
             case .measure(let measurement): record(measurement, of: id, now: now)
+            case .request(let command, let node, let subject):
+                let sent = outbox.command(node, command, .subject(subject, of: id))
+                if let old = operations.didSend(sent, about: subject, of: id) { outbox.forget(old) }
+            case .forgetCommands(let subject):
+                for sent in operations.removeCommands(about: subject, of: id) {
+                    outbox.forget(sent)
+                }
+            case .wake: operations.wake(id)
+            case .storeHiddenTable(let table, let ranges, let change):
+                storeHiddenTable(table, ranges, with: change, now: now, into: &effects)
+            case .createTable(let procedure):
+                tables.begin(procedure)
+                tables.wake(procedure.table.id)
+            case .abandonTable(let table): abandon(table, into: &effects)
+            case .dropTable(let table, let shards):
+                beginDrop(table, shards: shards, areChanged: true, [], into: &effects)
+            case .expectClaim(let holder, let table):
+                tables.claims.expect(holder, underNameOf: table)
+            case .assignRestoreSource(let shard, let node, let work):
+                restoreSources.order(node, toRead: shard, work, of: id, &outbox, now: now)
+            case .closeRestoreSource: restoreSources.end(id)
+            case .begin(let new): begin(new, request: nil, now: now, into: &effects)
+            case .beginRebalanceStep(let step): beginPart(step, of: id, now: now, into: &effects)
+            case .extendReconciliation(let other, let group):
+                run(other, as: Reconciliation.self, now: now, into: &effects) {
+                    machine, _, cluster in
+                    machine.extend(to: group, nextTable: TableID(cluster.ids.table))
+                    return []
+                }
+            case .rememberLogEnd(let end, let replica): leftovers.hear(end, of: replica)
+            case .recoverOwners(let group):
+                guard let record = operations[id]?.record, let group = groups[group] else {
+                    continue
+                }
+                pumpOwnerLoss(record, group, now: now, into: &effects)
             }
         }
     }
@@ -106,6 +142,14 @@ extension Controller {
             operations.update(id) { ($0.reached, $0.reachedAt) = (report.bytes, now) }
             operations.copy(id, now: now) { $0.count(report, now: now) }
         case .verified(let bytes, let duration): operations.didVerify(bytes, of: id, in: duration)
+        case .counted(let count): operations.update(id) { $0.reached = count }
+        case .restored(let bytes, let records, let isThrottled):
+            let isPaused = operations[id]?.record.isPaused == true
+            operations.copy(id, now: now) { progress in
+                if isThrottled { progress.noteThrottled(now: now) }
+                progress.reach(bytes, records: records, now: now)
+                if isPaused { progress.interrupt() }
+            }
         }
     }
 }

@@ -30,7 +30,9 @@ extension Controller {
             case .endDrain(let node): try endDrain(node, request, now: now, into: &effects)
             case .transfer(let group, let node):
                 try transfer(group, to: node, request, now: now, into: &effects)
-            case .rebalance: try beginRebalance(request, now: now, into: &effects)
+            case .rebalance:
+                let plan = try planRebalance(now: now)
+                begin(Rebalance.start(plan), request: request, now: now, into: &effects)
             case .backup: try beginBackup(.backup, request, now: now, into: &effects)
             case .verifyBackup: try beginBackup(.verifyBackup, request, now: now, into: &effects)
             case .backUpData: try beginBackup(.backupData, request, now: now, into: &effects)
@@ -40,7 +42,8 @@ extension Controller {
             case .drill(let table): try drill(table, request, now: now, into: &effects)
             case .swapTables(let name, let other):
                 let plan = try SwapPlan(name, with: other, in: self)
-                start(plan, request: request, now: now, into: &effects)
+                let swap = TableSwap.start(plan, owners: owners)
+                begin(swap, request: request, now: now, into: &effects)
             case .verifyTables(let name):
                 try beginVerification(of: name, request, now: now, into: &effects)
             case .split(let split):

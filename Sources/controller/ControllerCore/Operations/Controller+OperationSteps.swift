@@ -122,7 +122,7 @@ extension Controller {
         if let shard = change.former { leftovers.keep(shard) }
         if change.held != .none { nodes.update(change.held) { $0.isHeld = true } }
         if change.released != .none { nodes.update(change.released) { $0.isHeld = false } }
-        publish(swapped: change.swappedTables)
+        for table in change.swappedTables { publishSwapped(table) }
         take(change.shards, removed: change.removedShards, now: now)
         if let table = change.hiddenTable { tables.keep(table) }
         for shard in change.hidden { shards.set(shard) }

@@ -54,17 +54,9 @@ extension Controller {
             guard !status.isProposed else { break }
             pumpReplacement(status, now: now, into: &effects)
         case .replaceNode, .drain: pumpNode(status, now: now, into: &effects)
-        case .rebalance: pumpRebalance(status, now: now, into: &effects)
-        case .backup, .verifyBackup, .backupData, .verifyData:
-            pumpBackup(status, now: now, into: &effects)
-        case .restoreTable, .drill: pumpRestore(status, now: now, into: &effects)
-        case .revive: pumpQuorumRecovery(status, now: now, into: &effects)
-        case .reconcile: pumpReconciliation(status, now: now, into: &effects)
-        case .swapTables: pumpSwap(status, now: now, into: &effects)
-        case .verifyTables: pumpVerification(status, now: now, into: &effects)
-        case .restore: break
         case .transfer: pumpTransfer(status, now: now, into: &effects)
         case .split, .move, .merge: pumpShards(status, now: now, into: &effects)
+        default: break
         }
     }
 
@@ -87,10 +79,6 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         guard let status = operations[id] else { return }
-        if status.record.swap != nil { return swapOutcome(id, outcome) }
-        if status.verification != nil {
-            return operations.update(id) { $0.verification?.observe(outcome) }
-        }
         if status.record.work != nil {
             return shardsOutcome(status, outcome, now: now, into: &effects)
         }

@@ -60,7 +60,7 @@ extension Controller {
                 "group \(id) has \(left.count) of \(members.count) replicas live: repair can copy "
                     + "from them, and nothing is lost")
         }
-        if let place = members.first(where: { nodes[$0.node].map(mayComeBack) == true }) {
+        if let place = members.first(where: { nodes[$0.node]?.mayComeBack == true }) {
             throw DatabaseError(
                 .unavailable,
                 "\(name(place.node)) may come back online, so unsafe recovery may be "

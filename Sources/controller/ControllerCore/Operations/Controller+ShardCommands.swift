@@ -36,7 +36,7 @@ extension Controller {
         guard let leader = serving(group) else {
             return operations.note("group \(group) has no serving leader", of: id)
         }
-        guard !awaitsReconciliation(group) else {
+        guard !operations.awaitsReconciliation(group) else {
             return operations.note(
                 "group \(group) may hold outdated shards after a quorum recovery", of: id)
         }

@@ -27,6 +27,8 @@ struct OperationSnapshot {
     var isAwaitingOutcome = false
     /// What the operation is waiting for, or why its newest command was refused.
     var note = ""
+    /// Whether a newer record is on its way to the store. A machine must not change the metadata then.
+    var isStoring = false
 }
 
 /// What a step asks the controller to do. The actions of a step are carried out in order, and at
@@ -43,6 +45,10 @@ enum OperationAction {
         case copyThrottled
         case copyAdvanced(CopyReport)
         case verified(bytes: UInt64, in: Nanoseconds)
+        /// This is like `reached`, but does not count as progress.
+        case counted(UInt64)
+        /// These are the totals of a restore over all its shards.
+        case restored(bytes: UInt64, records: UInt64, isThrottled: Bool)
     }
 
     // MARK: Commands
@@ -94,6 +100,44 @@ enum OperationAction {
     /// Tells operators what the operation is waiting for. An empty text clears the note.
     case note(String)
     case measure(Measurement)
+
+    // MARK: Commands about many subjects
+
+    /// Sends a command once. Its outcome goes to `commandEnded`, until the stored step ends.
+    case request(NodeCommand.Action, to: NodeID, about: PendingCommands.Subject)
+    /// Ignores the outcomes of the requests about the subject that were sent so far.
+    case forgetCommands(about: PendingCommands.Subject)
+    /// Runs the operation again once the controller has handled the current event.
+    case wake
+
+    // MARK: Tables
+
+    /// Places a new hidden table and stores it with the change. The operation fails if it cannot be placed.
+    case storeHiddenTable(Table, [KeyRange], with: OperationChange)
+    /// Lets a hidden table claim its name and appear, like a new one.
+    case createTable(TableProcedure)
+    /// Drops a table that has not appeared yet.
+    case abandonTable(TableID)
+    /// Drops a hidden table, and stores its shards as given.
+    case dropTable(Table, [Shard])
+    /// Says whose claim in `_keys` the next claim of a table has to replace; see `StaleClaims`.
+    case expectClaim(of: TableID?, underNameOf: TableID)
+    /// Tells a node which backup to read a shard from; see `RestoreSources`.
+    case assignRestoreSource(ShardID, to: NodeID, RestoreRecord)
+    /// Discards the credentials of the backup that the operation has read.
+    case closeRestoreSource
+
+    // MARK: Other operations
+
+    case begin(NewOperation)
+    /// Starts the step as a part of this operation.
+    case beginRebalanceStep(RebalanceStep)
+    /// Makes a running reconciliation check a group that was just recovered.
+    case extendReconciliation(OperationID, to: GroupID)
+    /// Records where the log of a retired replica ends, which decides whether it may be deleted.
+    case rememberLogEnd(LogEnd, of: ReplicaID)
+    /// Continues the recovery of a group of quorum tables.
+    case recoverOwners(of: GroupID)
 
     static func noLeader(of group: GroupID) -> OperationAction {
         .note("group \(group) has no serving leader")

@@ -22,14 +22,27 @@ protocol OperationMachine: Sendable {
     mutating func cancel(_ operation: OperationSnapshot, in cluster: Controller, now: Instant)
         -> [OperationAction]
 
+    /// Handles the outcome of an `OperationAction.request`. The record may be on its way to the store.
+    mutating func commandEnded(
+        _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
+        _ operation: OperationSnapshot, in cluster: Controller, now: Instant
+    ) -> [OperationAction]
+
     /// The commands that the machine tracks itself. Their outcomes are ignored once the step ends.
     var commands: [UInt64] { get }
 }
 
+// The defaults are generic, because the compiler would prefer one that names `Controller` to a machine's own method.
 extension OperationMachine {
-    func obstacleToCancel(_ operation: OperationSnapshot, in cluster: Controller) -> DatabaseError?
-    {
+    func obstacleToCancel(_ operation: OperationSnapshot, in cluster: some Any) -> DatabaseError? {
         nil
+    }
+
+    func commandEnded(
+        _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
+        _ operation: OperationSnapshot, in cluster: some Any, now: Instant
+    ) -> [OperationAction] {
+        []
     }
 
     var commands: [UInt64] { [] }
@@ -52,13 +65,13 @@ extension OperationRecord {
         case .transfer: nil
         // A metadata restore is recorded when it has already ended.
         case .restore: nil
-        case .rebalance: nil
-        case .backup, .verifyBackup, .backupData, .verifyData: nil
-        case .restoreTable, .drill: nil
-        case .revive: nil
-        case .reconcile: nil
-        case .swapTables: nil
-        case .verifyTables: nil
+        case .rebalance: Rebalance()
+        case .backup, .verifyBackup, .backupData, .verifyData: BackupOperation(kind)
+        case .restoreTable, .drill: TableRestore(at: step)
+        case .revive: QuorumRecovery()
+        case .reconcile: Reconciliation()
+        case .swapTables: swap.map { TableSwap($0, at: step) }
+        case .verifyTables: verification.map { TableVerification($0) }
         }
     }
 }

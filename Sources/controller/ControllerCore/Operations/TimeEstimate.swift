@@ -79,7 +79,7 @@ extension Controller {
             return TimeEstimate(
                 phase: backup(last.bytes, last.pace), elapsed: now - status.reachedAt)
         }
-        guard status.record.step == .copying, let progress = status.restore else {
+        guard status.record.step == .copying, let progress = status.restoreProgress else {
             return TimeEstimate()
         }
         let total = expectedBytes(of: status)

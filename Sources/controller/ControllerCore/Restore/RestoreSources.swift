@@ -69,19 +69,27 @@ public struct RestoreSources: Sendable {
     /// The operation no longer reads.
     mutating func end(_ id: OperationID) { (secrets[id], orders[id]) = (nil, nil) }
 
-    /// Repeats the order when it is due. Returns why the shard cannot be read: `storageFailed` is permanent.
-    mutating func order(
-        _ node: NodeID, toRead shard: ShardID, _ work: RestoreRecord, of id: OperationID,
-        _ outbox: inout Outbox, now: Instant
-    ) -> DatabaseError? {
+    /// Returns why the shard cannot be read. Only `storageFailed` is permanent.
+    func obstacle(toReading shard: ShardID, _ work: RestoreRecord, of id: OperationID)
+        -> DatabaseError?
+    {
         guard !work.needsSecrets || secrets[id] != nil else {
             return DatabaseError(
                 .unavailable,
                 "waiting for the credentials and key of \(work.location), which a controller "
                     + "failover discards: repeat the kvctl backup restore command")
         }
+        return orders[id]?[shard]?.error
+    }
+
+    /// Tells a node which backup to read, and repeats that when it is due.
+    mutating func order(
+        _ node: NodeID, toRead shard: ShardID, _ work: RestoreRecord, of id: OperationID,
+        _ outbox: inout Outbox, now: Instant
+    ) {
+        guard !work.needsSecrets || secrets[id] != nil else { return }
         var order = orders[id]?[shard] ?? Order()
-        guard order.node != node || now >= order.repeatAt else { return order.error }
+        guard order.node != node || now >= order.repeatAt else { return }
         let source = RestoreSource(
             cluster: work.records.cluster, location: work.location,
             secrets: secrets[id] ?? .empty, skipsGaps: work.skipsGaps)
@@ -89,7 +97,6 @@ public struct RestoreSources: Sendable {
         order.command = outbox.command(node, .readFrom(shard, source), .source(.order(id, shard)))
         (order.node, order.repeatAt) = (node, now + Self.orderInterval)
         orders[id, default: [:]][shard] = order
-        return order.error
     }
 
     mutating func observe(_ outcome: CommandOutcome, of target: Target) {

@@ -82,18 +82,15 @@ extension Controller {
         }
     }
 
-    /// Claims the names of tables that are there, as far as the groups serve that judge them; returns the commands.
-    mutating func claimAgain(_ named: some Sequence<Table>, target: (TableID) -> Outbox.Target)
-        -> [UInt64]
-    {
+    /// Returns the commands that claim the names of existing tables again, for those whose group in `_keys` is serving.
+    func nameClaims(for named: [Table]) -> [NameClaim] {
         let homes = homes
         return named.compactMap { table in
             guard let home = homes.first(where: { $0.holds(table.name) }),
                 let leader = serving(home.group)
             else { return nil }
-            return outbox.command(
-                leader, .write(operation(.claim(table.id, into: .none), on: table.name, in: home)),
-                target(table.id))
+            let claim = operation(.claim(table.id, into: .none), on: table.name, in: home)
+            return NameClaim(table: table.id, leader: leader, command: .write(claim))
         }
     }
 

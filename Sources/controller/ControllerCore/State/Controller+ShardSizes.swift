@@ -77,7 +77,7 @@ extension Controller {
     public func expectedBytes(of status: OperationStatus) -> UInt64 {
         let copied = status.copied
         if let restore = status.record.restore {
-            guard status.restore?.copiedAt == nil else { return copied.bytes }
+            guard status.restoreProgress?.copiedAt == nil else { return copied.bytes }
             // A drill has counted the live table.
             let records = restore.proofs.reduce(0) { $0 &+ $1.records }
             return copied.bytes(ofRecords: records) ?? restore.bytes

@@ -48,21 +48,7 @@ public struct OperationStatus: Sendable {
     var machine: (any OperationMachine)?
     /// This is nil until a step of a shard move is taken up.
     var move: ShardMove?
-    /// Of the shards of a table that is being restored; nil until this step is taken up.
-    var restore: RestoreProgress?
-    /// Of a backup of the data: how far it must reach, by group; nil until it is taken up.
-    var marks: SortedRecords<GroupID, GroupWatermark>?
-    /// Of a reconciliation; nil until it is taken up.
-    var reconciliation: ReconciliationProgress?
-    /// Of a table swap; nil until the step has stored its shards.
-    var swap: SwapProgress?
-    /// Of a verification of tables; nil until it is taken up.
-    var verification: TableVerification?
-
-    public var verifiedPercent: Int { verification?.percent ?? 0 }
-
-    /// An aborted swap that only waits for a group must not prevent dropping the tables of a lost group.
-    var permitsDrop: Bool { swap != nil && record.step == .declining }
+    fileprivate var pendingCommands = PendingCommands()
 
     /// The stored step, or the one that is being stored.
     var latestStep: OperationRecord.Step { isStoring ? storing : record.step }
@@ -212,9 +198,8 @@ struct Operations: RecordOwner, Sendable {
             status.storingNew = record.new
             // The outcome of a command of the same step still counts.
             if status.record.step != record.step {
-                ended =
-                    [status.command] + status.shardCommands + (status.restore?.commands ?? [])
-                ended += status.swap?.commands ?? []
+                ended = [status.command] + status.shardCommands
+                ended += status.pendingCommands.removeAll()
                 ended += status.machine?.commands ?? []
             }
         }
@@ -266,11 +251,6 @@ struct Operations: RecordOwner, Sendable {
             status.holdAgainAt = .origin
             status.machine = nil
             status.move = nil
-            status.restore = nil
-            status.marks = nil
-            status.reconciliation = nil
-            status.swap = nil
-            status.verification = nil
         }
         index(record)
         return requests
@@ -281,6 +261,30 @@ struct Operations: RecordOwner, Sendable {
     /// Changes what is known of its present step.
     mutating func update(_ id: OperationID, _ body: (inout OperationStatus) -> Void) {
         records.update(id, body)
+    }
+
+    /// Records a command about a subject. Returns an old attempt whose outcome no longer counts.
+    mutating func didSend(
+        _ command: UInt64, about subject: PendingCommands.Subject, of id: OperationID
+    ) -> UInt64? {
+        var expired: UInt64?
+        update(id) { expired = $0.pendingCommands.add(command, about: subject) }
+        return expired
+    }
+
+    mutating func removeCommands(about subject: PendingCommands.Subject, of id: OperationID)
+        -> [UInt64]
+    {
+        var ended: [UInt64] = []
+        update(id) { ended = $0.pendingCommands.remove(about: subject) }
+        return ended
+    }
+
+    /// Discards the machine, as a failover would. Returns the commands whose outcomes no longer count.
+    mutating func restartStep(of id: OperationID) -> [UInt64] {
+        var ended: [UInt64] = []
+        update(id) { ($0.machine, ended) = (nil, $0.pendingCommands.removeAll()) }
+        return ended
     }
 
     /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.
@@ -305,7 +309,7 @@ struct Operations: RecordOwner, Sendable {
     /// Something of its copy has arrived.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
-            status.copied.restoringShards = status.restore?.copyingCount ?? 0
+            status.copied.restoringShards = status.restoreProgress?.copyingCount ?? 0
             body(&status.copied)
             let pace = status.copied.pace(now: now) ?? status.lastCopy?.pace
             status.lastCopy = (status.copied.bytes, pace)

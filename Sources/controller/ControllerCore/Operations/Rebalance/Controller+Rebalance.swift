@@ -1,19 +1,10 @@
-// `kvctl cluster rebalance`: the planner's steps without their waiting times, one after the other until none is left.
-//
-// It ends: a replica moves only to a node that stays the less filled one, one operation moves no leader
-// or shard twice, and its steps for load are limited in number.
+// Plans the steps of a `Rebalance`. A forecast applies them to a scratch copy of the controller.
 
 import BalanceCore
 import KVBase
 import ShardCore
 
-extension Controller {
-    /// After a step, figures of load are awaited for so long: leaders report them about once a
-    /// second, and what they count lies up to a few seconds back.
-    private static let settlingTime = Nanoseconds.seconds(5)
-    /// A new leader needs this long to count its load in full.
-    private static let countingTime = Nanoseconds.seconds(12)
-    private static let plannedStepsMax = 100
+extension Controller: RebalanceCluster {
     /// The order of work, not of priority. Replicas go first, because a node can lead only the groups that it holds.
     private static let requestedGoals: [GoalName] = [
         .replicaCount, .cost, .groupBytes, .leaderCount,
@@ -37,7 +28,7 @@ extension Controller {
         guard !plan.steps.isEmpty else {
             throw DatabaseError(
                 .refused,
-                "nothing to rebalance: \(describe(plan.before)); rebalancing acts when a node "
+                "nothing to rebalance: \(plan.before.summary); rebalancing acts when a node "
                     + "holds two more replicas than another of its weight or leads two more "
                     + "groups, when it can relieve a busy node, or when moving a shard narrows a "
                     + "gap of more than \(quantity(runtime[.splitBytes] / 2)) between comparable "
@@ -48,19 +39,30 @@ extension Controller {
         return plan
     }
 
-    /// The steps from now on, as far as they can be foreseen.
-    private func forecastRebalance(_ limits: RebalanceLimits, now: Instant) -> RebalancePlan {
+    func nextRebalanceStep(_ limits: RebalanceLimits, isSettled: Bool, balancesLoad: Bool)
+        -> RebalanceStep?
+    {
+        let (input, planner) = (requestedInput(limits), requestedPlanner(limits))
+        var next = spreadStep(limits)
+        for goal in Self.requestedGoals where next == nil && (isSettled || goal == .replicaCount) {
+            guard goal != .cost || balancesLoad else { continue }
+            next = GoalTurn(goal, of: planner, input).step?.planned
+        }
+        return next
+    }
+
+    func forecastRebalance(_ limits: RebalanceLimits, now: Instant) -> RebalancePlan {
         var trial = self
         var limits = limits
         var plan = RebalancePlan(
             steps: [], isCut: false, before: balance, after: balance, bytes: 0)
         func add(_ step: RebalanceStep) -> Bool {
-            guard plan.steps.count < Self.plannedStepsMax else {
+            guard plan.steps.count < Rebalance.stepsMax else {
                 plan.isCut = true
                 return false
             }
             plan.steps.append(step)
-            plan.bytes += trial.imagine(step)
+            plan.bytes += trial.simulate(step)
             switch step {
             case .replica: break
             case .shard(let move, _): limits.shards.append(move.work.moving)
@@ -117,24 +119,24 @@ extension Controller {
     }
 
     /// Takes a step as if it were done, in a copy of the controller that forecasts. Returns the bytes to copy.
-    private mutating func imagine(_ step: RebalanceStep) -> UInt64 {
+    private mutating func simulate(_ step: RebalanceStep) -> UInt64 {
         switch step {
         case .replica(let plan, _):
             guard let group = groups[plan.group] else { return 0 }
-            let heir = group.record.placements.first { $0.node != plan.old.node }
+            let successor = group.record.placements.first { $0.node != plan.old.node }
             groups.move(plan.old, of: plan.group, to: plan.node, plan.disk, on: &nodes)
-            if group.leader.node == plan.old.node, let heir {
-                groups.lead(plan.group, from: heir.node, on: &nodes)
+            if group.leader.node == plan.old.node, let successor {
+                groups.lead(plan.group, from: successor.node, on: &nodes)
             }
             return plan.bytes
-        case .shard(let plan, _): return imagine(plan)
+        case .shard(let plan, _): return simulate(plan)
         case .leader(let group, _, let to, _):
             groups.lead(group, from: to.node, on: &nodes)
             return 0
         }
     }
 
-    private mutating func imagine(_ plan: ShardPlan) -> UInt64 {
+    private mutating func simulate(_ plan: ShardPlan) -> UInt64 {
         var moving = plan.shard
         if let cut = plan.work.cut {
             var lower = plan.shard
@@ -168,9 +170,13 @@ extension Controller {
         return plan.work.isHandover ? 0 : shards.size(of: moving.id)?.bytes ?? 0
     }
 
-    // MARK: Figures
+    // MARK: Statistics
 
-    /// As last reported.
+    var isBalancerBusy: Bool { balancer.isTakingSteps }
+
+    func requestRate(of group: GroupID) -> UInt64 { loads.operations(of: group) }
+
+    /// The balance according to the latest reports.
     public var balance: ClusterBalance {
         var balances = SortedRecords<NodeID, NodeBalance>()
         for node in nodes.elements where !node.groups.isEmpty || node.isEligible {
@@ -198,116 +204,14 @@ extension Controller {
         return ClusterBalance(nodes: Array(balances.elements), groups: forecasts)
     }
 
-    /// `1 to 4 replicas and 0 to 2 leaders per node, 0 to 310 requests/s and 0 B to 1 GiB per group`.
-    private func describe(_ balance: ClusterBalance) -> String {
-        func span(
-            _ values: [UInt64], _ words: (UInt64) -> String, _ noun: String = ""
-        ) -> String {
-            let (low, high) = (values.min() ?? 0, values.max() ?? 0)
-            return (low == high ? words(low) : "\(words(low)) to \(words(high))")
-                + (noun.isEmpty ? "" : high == 1 ? " " + noun : " \(noun)s")
-        }
-        return span(balance.nodes.map { UInt64($0.replicas) }, Self.counted, "replica") + " and "
-            + span(balance.nodes.map { UInt64(max(0, $0.leaders)) }, Self.counted, "leader")
-            + " per node, " + span(balance.groups.map(\.operations), Self.counted)
-            + " requests/s and " + span(balance.groups.map(\.bytes), quantity) + " per group"
-    }
+    // MARK: Starting
 
-    private func steps(_ count: Int) -> String { count == 1 ? "1 step" : "\(count) steps" }
-
-    // MARK: The operation
-
-    mutating func beginRebalance(
-        _ request: RequestID, now: Instant, into effects: inout ControllerEffects
-    ) throws(DatabaseError) {
-        let plan = try planRebalance(now: now)
-        var record = OperationRecord(
-            id: operations.takeID(), kind: .rebalance, step: .moving,
-            group: .none, old: .nowhere, new: .nowhere)
-        record.outcome = "before: \(describe(plan.before))"
-        begin(
-            OperationChange(record: record, usesIDs: true), request: request,
-            "rebalances the cluster in \(steps(plan.steps.count))\(plan.isCut ? " or more" : ""), "
-                + "\(quantity(plan.bytes)) to copy; \(describe(plan.before))", now: now,
-            into: &effects)
-    }
-
-    /// Takes the next step when the last one has ended.
-    mutating func pumpRebalance(
-        _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
-    ) {
-        let record = status.record
-        let parts = operations.elements.filter { $0.record.parent == record.id }
-        guard parts.allSatisfy(\.record.isFinished) else {
-            operations.update(record.id) { status in
-                status.reached = max(status.reached, UInt64(parts.count))
-                status.reachedAt = now
-                status.note = ""
-            }
-            return
-        }
-        let done = parts.count { $0.record.step == .done }
-        if record.isCancelled {
-            return finish(
-                OperationChange(record: record), as: .cancelled,
-                "stopped by the operator after \(steps(done)), not rolled back; "
-                    + "\(record.outcome); now: "
-                    + describe(balance), now: now, into: &effects)
-        }
-        guard !record.isPaused, now >= status.sendAgainAt else { return }
-        operations.update(record.id) { $0.sendAgainAt = now + settings.commandTimeout }
-        var limits = RebalanceLimits(since: record.startedAt)
-        for part in parts {
-            if part.record.kind == .transfer { limits.leaders.append(part.record.group) }
-            if let work = part.record.work { limits.shards.append(work.moving) }
-            // What could not be done is not tried again.
-            if let work = part.record.work, part.record.step != .done {
-                limits.shards.append(work.shard)
-            }
-            if part.record.kind == .replaceReplica, part.record.step != .done {
-                limits.groups.append(part.record.group)
-            }
-        }
-        let hasMovedLoad = parts.last.map {
-            $0.record.work == nil && loads.operations(of: $0.record.group) >= settings.splitLoadMin
-        }
-        let isSettled =
-            !balancer.isTakingSteps
-            && (parts.isEmpty && now - actingSince >= Self.settlingTime
-                || now - status.reachedAt
-                    >= (hasMovedLoad == true ? Self.countingTime : Self.settlingTime))
-        let (input, planner) = (requestedInput(limits), requestedPlanner(limits))
-        var next = spreadStep(limits)
-        for goal in Self.requestedGoals where next == nil && (isSettled || goal == .replicaCount) {
-            guard goal != .cost || parts.count < Self.plannedStepsMax else { continue }
-            next = GoalTurn(goal, of: planner, input).step?.planned
-        }
-        guard let step = next else {
-            if let obstacle = obstacleToRebalance() {
-                return operations.note(obstacle, of: record.id)
-            }
-            guard isSettled else {
-                return operations.note("waiting for new load statistics", of: record.id)
-            }
-            return finish(
-                OperationChange(record: record), as: .done,
-                "\(steps(done)), no further improvement is possible; \(record.outcome); now: "
-                    + "\(describe(balance))",
-                now: now, into: &effects)
-        }
-        let left = forecastRebalance(limits, now: now).steps.count
-        operations.update(record.id) { status in
-            // Of all steps, so that it says between two of them how many are left.
-            status.reached = UInt64(parts.count + left)
-            status.note = ""
-        }
-        take(step, for: record, now: now, into: &effects)
-    }
-
-    private mutating func take(
-        _ step: RebalanceStep, for parent: OperationRecord, now: Instant,
+    /// Carries out `OperationAction.beginRebalanceStep`.
+    mutating func beginPart(
+        _ step: RebalanceStep, of id: OperationID, now: Instant,
         into effects: inout ControllerEffects
     ) {
+        guard let parent = operations[id]?.record else { return }
         let part = "part of operation \(parent.id): "
         switch step {
         case .replica(let plan, let reason):

@@ -1,9 +1,9 @@
-// What evening out the cluster would do.
+// What a rebalance would do, for its dry run and its progress.
 
 import KVBase
 import ShardCore
 
-/// One step of it, each a clear gain.
+/// One step of a rebalance. Each improves the balance by itself.
 public enum RebalanceStep: Sendable {
     case replica(Replacement, reason: String)
     case shard(ShardPlan, reason: String)
@@ -11,7 +11,7 @@ public enum RebalanceStep: Sendable {
     case leader(GroupID, from: Placement, to: Placement, reason: String)
 }
 
-/// What a node has; bytes of the groups with a replica there, requests to those that it leads.
+/// The load of a node: the bytes of all its replicas, and the requests to the groups that it leads.
 public struct NodeBalance: Hashable, Sendable {
     public var node: NodeID
     public var weight: UInt8
@@ -24,24 +24,39 @@ public struct NodeBalance: Hashable, Sendable {
 
 /// The state of balance.
 public struct ClusterBalance: Hashable, Sendable {
-    /// That are no spares, in order of id.
+    /// These are in order of ID, and exclude spares.
     public var nodes: [NodeBalance]
-    /// In order of id.
+    /// These are in order of ID.
     public var groups: [GroupForecast]
+
+    /// For example, `1 to 4 replicas and 0 to 2 leaders per node, 0 to 310 requests/s and 0 B to 1 GiB per group`.
+    var summary: String {
+        func span(
+            _ values: [UInt64], _ words: (UInt64) -> String, _ noun: String = ""
+        ) -> String {
+            let (low, high) = (values.min() ?? 0, values.max() ?? 0)
+            return (low == high ? words(low) : "\(words(low)) to \(words(high))")
+                + (noun.isEmpty ? "" : high == 1 ? " " + noun : " \(noun)s")
+        }
+        return span(nodes.map { UInt64($0.replicas) }, Controller.counted, "replica") + " and "
+            + span(nodes.map { UInt64(max(0, $0.leaders)) }, Controller.counted, "leader")
+            + " per node, " + span(groups.map(\.operations), Controller.counted)
+            + " requests/s and " + span(groups.map(\.bytes), quantity) + " per group"
+    }
 }
 
 public struct RebalancePlan: Sendable {
-    /// In order; each rests on those before it having gone as forecast.
+    /// Each step assumes that the earlier ones went as forecast.
     public var steps: [RebalanceStep]
-    /// There may be more of them than a plan holds.
+    /// Whether more steps may follow than the plan lists.
     public var isCut: Bool
     public var before: ClusterBalance
     public var after: ClusterBalance
-    /// To copy.
+    /// The amount of data to copy.
     public var bytes: UInt64
 }
 
-/// What a look for the next step leaves alone.
+/// What the search for the next step must not move.
 struct RebalanceLimits {
     /// Groups whose replicas stay.
     var groups: [GroupID] = []

@@ -1,13 +1,11 @@
-// What makes groups and map agree on the shards again, when a revival has lost commands to them
-// (docs/internals/repair.md).
-//
-// It rests on two things: the epoch of a key only rises, and a group is never behind the map unless
-// it was revived. Each plan is recreated from what the groups hold, and takes every shard one step
-// further.
-
 import KVBase
 import ShardCore
 
+/// One round of a `Reconciliation`: what brings the groups and the map closer, after an unsafe quorum recovery has lost
+/// commands to a group.
+///
+/// It rests on two invariants: the epoch of a key only rises, and a group is never behind the map unless it was
+/// recovered. Each plan is made anew from what the groups hold, and takes every shard one step further.
 struct ReconciliationPlan {
     /// Keys of a shard, and the group that has the best records of them.
     struct Piece {
@@ -50,8 +48,8 @@ struct ReconciliationPlan {
     /// Why it is not done even when there is nothing to do.
     private(set) var wait: String?
 
-    private let cluster: Controller
-    private let told: Set<GroupID>
+    private let cluster: any ReconciliationCluster
+    private let reported: Set<GroupID>
     /// Groups that may hold anything, or lack it. Keys that no other one has wait for them.
     private let silent: [GroupID]
     // All for look-up only.
@@ -63,17 +61,17 @@ struct ReconciliationPlan {
     /// What a move under way may need, since its other group is not known to have the shard.
     private var needed: Set<Place> = []
 
-    /// `groups`: what all those hold that serve, as they told since their shards last changed in the map. Tables from
-    /// `firstNewTable` on were begun since the revival.
+    /// `groups` has the shards of all serving groups, as reported since they last changed in the map. Tables from
+    /// `firstNewTable` on were created after the recovery.
     init(
-        _ cluster: Controller, _ groups: [(id: GroupID, shards: [ShardHolding])],
+        _ cluster: some ReconciliationCluster, _ groups: [(id: GroupID, shards: [ShardHolding])],
         firstNewTable: TableID
     ) {
         self.cluster = cluster
-        let told = Set(groups.map(\.id))
-        self.told = told
+        let reported = Set(groups.map(\.id))
+        self.reported = reported
         silent = cluster.groups.elements.map(\.record).filter {
-            $0.isLed && $0.state == .active && !told.contains($0.id)
+            $0.isLed && $0.state == .active && !reported.contains($0.id)
         }.map(\.id)
         let all = groups.flatMap { group in group.shards.map { Held(group: group.id, holding: $0) }
         }
@@ -85,7 +83,7 @@ struct ReconciliationPlan {
         var behind: [Shard] = []
         for shard in cluster.shards.elements {
             mapped[shard.table, default: []].append(shard)
-            guard told.contains(shard.group) else { continue }
+            guard reported.contains(shard.group) else { continue }
             if isHeld(shard) { sound.insert(shard.id) } else { behind.append(shard) }
         }
         for shard in behind {
@@ -233,7 +231,7 @@ struct ReconciliationPlan {
         guard let partner = one.holding.partner, cluster.tables.isActive(one.shard.table) else {
             return
         }
-        guard told.contains(partner) else { return keepAll(of: one.shard) }
+        guard reported.contains(partner) else { return keepAll(of: one.shard) }
         var wanted = one.shard
         wanted.group = partner
         wanted.epoch = Epoch(one.shard.epoch.rawValue - 1)

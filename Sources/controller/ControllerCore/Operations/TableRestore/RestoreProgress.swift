@@ -1,43 +1,34 @@
-// What is known of the shards that a restore or a drill works on. Lost with the controller: the next one repeats the commands,
-// which changes nothing.
-
 import KVBase
 import ShardCore
 
+/// The shards that one step of a restore or drill works on, a limited number at a time. It is not durable: a new
+/// controller repeats the commands, which are idempotent.
 struct RestoreProgress: Sendable {
     struct Part: Sendable {
         enum Phase: Sendable {
-            /// The group is told to take the shard, and its records from the backup; or that it has none.
-            case taking
+            /// The group creates the shard, and starts to read its records from the backup if it has any.
+            case creating
             case copying
             case verifying
             case finishing
-            /// The restore is given up: the group is told not to take the shard any more.
+            /// The restore was aborted, and the group promises to refuse the shard.
             case declining
         }
 
         let shard: ShardID
-        /// At which moment it is restored, and of a drill what its records are to be; nil: as the work says.
+        /// The shard's own recovery point, if it has one. In a drill, it also describes the expected records.
         var proof: ShardRestorePoint?
         var phase: Phase
         /// When the phase began.
         var since = Instant.origin
-        /// Commands of this phase, the newest last: any success counts.
-        var sent: [UInt64] = []
+        /// This is `origin` until the phase has sent its command.
         var sendAgainAt = Instant.origin
         var isConfirmed = false
-        /// Digests count that were made of this epoch, above this place of the log.
+        /// Only digests of this epoch above this log index count.
         var verified: (epoch: Epoch, above: LogIndex)?
         /// The owner that was last told to read a quorum shard from the backup.
         var reader: ReplicaID?
-        /// How often digests were asked for in vain.
-        fileprivate(set) var vainDigests = 0
-
-        /// Whether digests are to be asked for again. That ends those which are under way, so each time they get twice as
-        /// long: a large shard needs minutes.
-        func lacksDigests(_ patience: Nanoseconds, now: Instant) -> Bool {
-            now - since >= patience * (4 << UInt64(min(vainDigests, 8)))
-        }
+        fileprivate var digestTimeouts = 0
 
         init(_ shard: ShardID, _ phase: Phase, proof: ShardRestorePoint? = nil) {
             self.shard = shard
@@ -46,14 +37,20 @@ struct RestoreProgress: Sendable {
         }
     }
 
-    /// The next one last.
+    /// How many shards may be in progress at a time.
+    struct Limit {
+        var perGroup: Int
+        var total: Int
+    }
+
+    /// The next part is last.
     var waiting: [Part]
     private(set) var underWay = SortedRecords<ShardID, Part>()
-    /// What live shards hold, as a drill has found it, with their epochs.
+    /// What a drill has found in the live shards, with the epochs that they had then.
     var proofs = SortedRecords<ShardID, (epoch: Epoch, proof: ShardRestorePoint)>()
-    /// That were restored; nil when a controller before this one saw some of them.
+    /// The number of restored records, or nil if a previous controller counted some of them.
     var records: UInt64?
-    /// Of the shards that are whole.
+    /// The size of the complete shards.
     var bytes: UInt64 = 0
 
     init(_ parts: [Part], countsRecords: Bool = false) {
@@ -61,17 +58,31 @@ struct RestoreProgress: Sendable {
         records = countsRecords ? 0 : nil
     }
 
+    init(restoring work: RestoreRecord, in shards: Shards) {
+        let all = shards.elements.filter { $0.table == work.table }
+        let parts = all.enumerated().filter { $0.element.state == .creating }.map {
+            Part(
+                $0.element.id, .creating, proof: work.proofs.isEmpty ? nil : work.proofs[$0.offset])
+        }
+        self.init(parts, countsRecords: parts.count == all.count)
+    }
+
+    init(declining work: RestoreRecord, in cluster: some TableRestoreCluster) {
+        // The owners of a quorum shard hold it like that of any table, and drop it with the table.
+        let shards = cluster.shards.elements.filter {
+            $0.table == work.table && $0.state == .creating && cluster.owners[$0.id] == nil
+        }
+        self.init(shards.map { Part($0.id, .declining) })
+    }
+
     var parts: [Part] { Array(underWay.elements) }
 
-    /// That are under way.
-    var commands: [UInt64] { underWay.elements.flatMap(\.sent) }
-
-    /// Shards that receive slices now.
+    /// The number of shards that receive slices now.
     var copyingCount: Int { underWay.elements.count { $0.phase == .copying } }
 
     var isDone: Bool { waiting.isEmpty && underWay.isEmpty }
 
-    /// About when the last copy ended; nil while a shard is still to be copied.
+    /// This is about when the last copy ended, or nil while a shard is still to be copied.
     var copiedAt: Instant? {
         let isCopied = parts.allSatisfy { $0.phase == .verifying || $0.phase == .finishing }
         return waiting.isEmpty && isCopied ? parts.map(\.since).max() : nil
@@ -95,29 +106,122 @@ struct RestoreProgress: Sendable {
         underWay.update(shard, body)
     }
 
-    /// Goes on to the next phase. Returns the commands of which the outcomes count no more.
-    mutating func enter(_ phase: Part.Phase, _ shard: ShardID, now: Instant) -> [UInt64] {
-        var ended: [UInt64] = []
+    mutating func count(records added: UInt64, bytes addedBytes: UInt64) {
+        records? += added
+        bytes += addedBytes
+    }
+
+    /// Adds up the complete shards and those in progress.
+    func measurement(in shards: Shards) -> OperationAction.Measurement {
+        let reports = underWay.elements.filter { $0.phase != .finishing }
+            .compactMap { shards.copies[$0.shard] }
+        return .restored(
+            bytes: reports.reduce(bytes) { $0 + $1.bytes },
+            records: records.map { reports.map(\.records).reduce($0, +) } ?? 0,
+            isThrottled: reports.contains(where: \.isThrottled))
+    }
+
+    // MARK: Phases
+
+    /// Begins as many waiting parts as the limit allows.
+    mutating func admit(_ limit: Limit, in shards: Shards, now: Instant) {
+        guard !waiting.isEmpty, underWay.count < limit.total else { return }
+        // For look-up only.
+        var counts: [GroupID: Int] = [:]
+        for part in underWay.elements {
+            counts[shards[part.shard]?.group ?? .none, default: 0] += 1
+        }
+        var remaining: [Part] = []
+        for part in waiting.reversed() {
+            let group = shards[part.shard]?.group ?? .none
+            if underWay.count < limit.total, counts[group] ?? 0 < limit.perGroup {
+                counts[group, default: 0] += 1
+                begin(part, now: now)
+            } else {
+                remaining.append(part)
+            }
+        }
+        waiting = remaining.reversed()
+    }
+
+    mutating func enter(_ phase: Part.Phase, _ shard: ShardID, now: Instant) -> [OperationAction] {
         underWay.update(shard) { part in
-            ended = part.sent
-            part.vainDigests = phase == .verifying && part.phase == phase ? part.vainDigests + 1 : 0
-            part.sent = []
+            let isRepeated = phase == .verifying && part.phase == phase
+            part.digestTimeouts = isRepeated ? part.digestTimeouts + 1 : 0
             part.phase = phase
             part.since = now
             part.sendAgainAt = .origin
             part.isConfirmed = false
             part.verified = nil
         }
-        return ended
+        return [.forgetCommands(about: .shard(shard)), .wake]
     }
 
-    /// Digests will be requested again. Returns the commands whose outcomes no longer count.
-    mutating func restartVerifications(now: Instant) -> [UInt64] {
+    mutating func end(_ shard: ShardID) -> OperationAction {
+        underWay.remove(shard)
+        return .forgetCommands(about: .shard(shard))
+    }
+
+    // MARK: Commands
+
+    /// Sends the command of the shard's phase when it is due: to `node`, or else to the group's leader.
+    mutating func send(
+        _ command: NodeCommand.Action, for shard: Shard, to node: NodeID? = nil,
+        in cluster: some TableRestoreCluster, now: Instant
+    ) -> [OperationAction] {
+        guard let part = underWay[shard.id], now >= part.sendAgainAt else { return [] }
+        guard let node = node ?? cluster.serving(shard.group) else {
+            return [.noLeader(of: shard.group)]
+        }
+        update(shard.id) { $0.sendAgainAt = now + cluster.settings.commandTimeout }
+        return [.request(command, to: node, about: .shard(shard.id))]
+    }
+
+    mutating func requestDigests(
+        of shard: Shard, checksCollections: Bool = false, in cluster: some TableRestoreCluster,
+        now: Instant
+    ) -> [OperationAction] {
+        update(shard.id) {
+            $0.verified = $0.verified ?? (shard.epoch, cluster.leaderApplied(of: shard.group))
+        }
+        let command: ShardCommand =
+            checksCollections ? .inspect(shard.id, shard.epoch) : .verify(shard.id, shard.epoch)
+        return send(.shard(shard.group, command), for: shard, in: cluster, now: now)
+    }
+
+    /// Repeats the request after a timeout. That cancels the digests in progress, so each timeout doubles the next
+    /// one: a large shard needs minutes.
+    mutating func awaitDigests(
+        of shard: Shard, note: String, in cluster: some TableRestoreCluster, now: Instant
+    ) -> [OperationAction] {
+        guard let part = underWay[shard.id],
+            now - part.since
+                >= cluster.digestPatience(for: shard) * (4 << UInt64(min(part.digestTimeouts, 8)))
+        else { return [.note(note)] }
+        return [.note(note)] + enter(.verifying, shard.id, now: now)
+    }
+
+    /// Stops the background work during a pause. It cancels verifications, which restart afterwards, and holds the
+    /// copies that a previous controller started.
+    mutating func hold(isDue: Bool, in cluster: some TableRestoreCluster, now: Instant)
+        -> [OperationAction]
+    {
         let verifying = parts.filter { $0.phase == .verifying }
-        for part in verifying { begin(Part(part.shard, .verifying, proof: part.proof), now: now) }
-        return verifying.flatMap(\.sent)
+        var actions: [OperationAction] = []
+        for part in verifying {
+            begin(Part(part.shard, .verifying, proof: part.proof), now: now)
+            if part.sendAgainAt != .origin {
+                actions.append(.forgetCommands(about: .shard(part.shard)))
+            }
+        }
+        guard isDue || !actions.isEmpty else { return [] }
+        for part in verifying + waiting.filter({ cluster.shards.copies[$0.shard] != nil }) {
+            // A drill must not pause the move of a live shard.
+            guard let shard = cluster.shards[part.shard], cluster.owners[shard.id] == nil,
+                cluster.operations.working(on: shard.id) == nil
+            else { continue }
+            actions.append(.holdAllReplicas(shard.id, in: shard.group))
+        }
+        return actions
     }
-
-    /// Returns the commands of which the outcomes count no more.
-    mutating func end(_ shard: ShardID) -> [UInt64] { underWay.remove(shard)?.sent ?? [] }
 }

@@ -1,10 +1,12 @@
-// Connects a `TableVerification` to the controller: its view of the cluster, its commands and its record.
+// Connects a `TableVerification` to the controller: its view of the cluster, and its start.
 
 import KVBase
 import ShardCore
 
 extension Controller: VerifiedCluster {
     var verifiableShards: [Shard] { shards.elements.filter { isVerifiable($0.table) } }
+
+    var quorumTableCount: Int { tables.elements.count { $0.quorum != nil } }
 
     func verifiedShard(_ id: ShardID) -> VerifiedShard? {
         guard let shard = shards[id], isVerifiable(shard.table), let table = tables[shard.table],
@@ -38,7 +40,7 @@ extension Controller: VerifiedCluster {
             return running.record.id
         }
         let drill = operations.open.first {
-            $0.restore?.underWay[shard.id] != nil && !$0.record.isPaused
+            $0.restoreProgress?.underWay[shard.id] != nil && !$0.record.isPaused
         }
         return drill?.record.id
             ?? leftovers.former.elements.first { $0.provesOwner == shard.id }?.record.operation
@@ -46,7 +48,7 @@ extension Controller: VerifiedCluster {
 }
 
 extension Controller {
-    /// `name`: nil for all tables.
+    /// Without a name, all tables are verified.
     mutating func beginVerification(
         of name: String?, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
     ) throws(DatabaseError) {
@@ -67,78 +69,10 @@ extension Controller {
             }
             scope = id...id
         }
-        var record = OperationRecord(
-            id: operations.takeID(), kind: .verifyTables, step: .verifying, group: .none,
-            old: .nowhere, new: .nowhere)
+        var record = OperationRecord(kind: .verifyTables, step: .verifying)
         record.verification = VerificationRecord(tables: scope, named: name)
         begin(
-            OperationChange(record: record, usesIDs: true), request: request,
+            OperationChange(record: record), request: request,
             "verifies " + (name.map { "table \($0)" } ?? "all tables"), now: now, into: &effects)
-    }
-
-    mutating func pumpVerification(
-        _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
-    ) {
-        var record = status.record
-        guard let stored = record.verification else { return }
-        var verification = status.verification ?? TableVerification(stored, now: now)
-        let actions =
-            record.isPaused
-            ? verification.suspend(in: self) : verification.advance(in: self, now: now)
-        perform(actions, for: &verification, record.id)
-        if verification.isComplete {
-            perform(verification.suspend(in: self), for: &verification, record.id)
-            record.verification = verification.record
-            let (step, outcome) = result(of: verification.record)
-            finish(OperationChange(record: record), as: step, outcome, now: now, into: &effects)
-        } else if let progress = verification.takeRecordToStore(now: now) {
-            record.verification = progress
-            save(OperationChange(record: record), now: now, into: &effects)
-        }
-        operations.update(record.id) {
-            ($0.verification, $0.note) = (verification, verification.note)
-        }
-    }
-
-    /// `record` is marked as cancelled and not stored yet.
-    mutating func cancelVerification(
-        _ record: OperationRecord, now: Instant, into effects: inout ControllerEffects
-    ) {
-        var record = record
-        if var verification = operations[record.id]?.verification {
-            perform(verification.suspend(in: self), for: &verification, record.id)
-            record.verification = verification.record
-        }
-        finish(
-            OperationChange(record: record), as: .cancelled,
-            "stopped by the operator" + (record.verification.map { "; \($0.summary)" } ?? ""),
-            now: now, into: &effects)
-    }
-
-    private mutating func perform(
-        _ actions: [TableVerification.Action], for verification: inout TableVerification,
-        _ id: OperationID
-    ) {
-        for action in actions {
-            switch action {
-            case .inspect(let shard, let leader):
-                let command = outbox.command(
-                    leader, .shard(shard.group, .inspect(shard.id, shard.epoch)), .operation(id))
-                verification.didSend(command, for: shard.id)
-            case .stop(let shard): holdOnAllReplicas(shard.id, of: shard.group)
-            case .forget(let command): outbox.forget(command)
-            }
-        }
-    }
-
-    private func result(of work: VerificationRecord) -> (OperationRecord.Step, String) {
-        if let name = work.tableName, work.nextTable <= work.lastTable {
-            return (.failed, "table \(name) was dropped during the verification")
-        }
-        let skipped = work.tableName == nil ? tables.elements.count { $0.quorum != nil } : 0
-        let remark =
-            skipped == 0
-            ? "" : "; skipped \(plural(skipped, "quorum table")), which anti-entropy repairs"
-        return (work.findings.isEmpty ? .done : .failed, work.summary + remark)
     }
 }

@@ -1,8 +1,3 @@
-// Verifies live tables: the replicas of each shard digest it at one log position, and check its collections.
-//
-// Each shard goes from waiting over `requested` and `reading` to `finished`. Whatever disturbs it, such as a move or a
-// new replica, only sends it back to waiting, so a finding always rests on digests of one log position.
-
 import KVBase
 import ShardCore
 
@@ -12,15 +7,15 @@ struct VerifiedShard {
         var id: ReplicaID
         var node: NodeID
         var nodeName: String
-        /// Of the node's process, whose digests end with it.
+        /// This identifies the node's process, whose digests end with it.
         var incarnation: UInt64
     }
 
     var shard: Shard
     var tableName: String
-    /// Those that run and have all their records.
+    /// These replicas run and have all their records.
     var liveReplicas: [Replica]
-    /// Includes the others.
+    /// This includes the replicas that are not live.
     var replicaCount: Int
     /// Nil unless it is serving.
     var leader: NodeID?
@@ -36,24 +31,23 @@ struct VerifiedShard {
     var isOfDatabase = true
 }
 
+/// What a verification can read of the cluster.
 protocol VerifiedCluster {
     /// The shards of the active tables that have a leader, in any order.
     var verifiableShards: [Shard] { get }
-    /// Nil unless it is one of `verifiableShards`.
+    var quorumTableCount: Int { get }
+
+    /// Returns nil unless the shard is one of `verifiableShards`.
     func verifiedShard(_ id: ShardID) -> VerifiedShard?
 }
 
+/// Verifies live tables: the replicas of each shard digest it at one log position, and check its collections.
+///
+/// Each shard goes from waiting through `requested` and `reading` to `finished`. A disturbance, such as a move or a new
+/// replica, only sends it back to waiting, so a finding always rests on digests of one log position.
+///
 /// Only `record` is durable. A new controller starts from it, and repeats the shards that were in progress.
-struct TableVerification: Sendable {
-    enum Action: Hashable, Sendable {
-        /// The caller sends the command, and passes its ID to `didSend`.
-        case inspect(Shard, leader: NodeID)
-        /// The replicas are to stop reading the shard.
-        case stop(Shard)
-        /// The outcome of the command is no longer awaited.
-        case forget(command: UInt64)
-    }
-
+struct TableVerification: OperationMachine {
     private struct Attempt: Sendable {
         enum Step: Sendable {
             /// The leader has not confirmed the command yet.
@@ -67,7 +61,6 @@ struct TableVerification: Sendable {
         let appliedIndex: LogIndex
         let startedAt: Instant
         var step = Step.requested
-        var command: UInt64?
     }
 
     private enum Status {
@@ -91,11 +84,13 @@ struct TableVerification: Sendable {
     private var results: [ShardID: VerificationRecord.ShardResult] = [:]
     /// A new request ends the digests in progress, so each timeout of a shard doubles its next wait.
     private var timeouts: [ShardID: UInt64] = [:]
-    private var stored: (shardCount: UInt64, at: Instant)
+    private var storedShardCount: UInt64
+    /// When the record was last stored, or else when this controller first ran the operation.
+    private var storedAt: Instant?
 
-    init(_ record: VerificationRecord, now: Instant) {
+    init(_ record: VerificationRecord) {
         self.record = record
-        stored = (record.shardCount, now)
+        storedShardCount = record.shardCount
     }
 
     var isComplete: Bool { queue?.isEmpty == true }
@@ -107,8 +102,64 @@ struct TableVerification: Sendable {
 
     // MARK: Events
 
-    mutating func advance(in cluster: some VerifiedCluster, now: Instant) -> [Action] {
-        var actions: [Action] = []
+    mutating func advance(
+        _ operation: OperationSnapshot, in cluster: some VerifiedCluster, now: Instant
+    ) -> [OperationAction] {
+        let storedAt = self.storedAt ?? now
+        self.storedAt = storedAt
+        var actions =
+            operation.record.isPaused ? suspend(in: cluster) : inspectShards(in: cluster, now: now)
+        var next = operation.record
+        next.verification = record
+        if isComplete {
+            actions += suspend(in: cluster) + [end(next, in: cluster)]
+        } else if record.shardCount != storedShardCount, now - storedAt >= Self.storeInterval {
+            (storedShardCount, self.storedAt) = (record.shardCount, now)
+            actions.append(.store(OperationChange(record: next)))
+        }
+        return actions + [.note(note)]
+    }
+
+    /// A refused command is repeated after its timeout.
+    mutating func commandEnded(
+        _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
+        _ operation: OperationSnapshot, in cluster: some VerifiedCluster, now: Instant
+    ) -> [OperationAction] {
+        if case .shard(let shard) = subject, outcome.error == nil {
+            attempts.update(shard) { $0.step = .reading }
+        }
+        return []
+    }
+
+    mutating func cancel(
+        _ operation: OperationSnapshot, in cluster: some VerifiedCluster, now: Instant
+    ) -> [OperationAction] {
+        var next = operation.record
+        next.verification = record
+        let outcome = "stopped by the operator; \(record.summary)"
+        return suspend(in: cluster) + [.end(next, as: .cancelled, outcome)]
+    }
+
+    private func end(_ operation: OperationRecord, in cluster: some VerifiedCluster)
+        -> OperationAction
+    {
+        if let name = record.tableName, record.nextTable <= record.lastTable {
+            return .end(operation, as: .failed, "table \(name) was dropped during the verification")
+        }
+        let skipped = record.tableName == nil ? cluster.quorumTableCount : 0
+        let remark =
+            skipped == 0
+            ? "" : "; skipped \(plural(skipped, "quorum table")), which anti-entropy repairs"
+        return .end(
+            operation, as: record.findings.isEmpty ? .done : .failed, record.summary + remark)
+    }
+
+    // MARK: Attempts
+
+    private mutating func inspectShards(in cluster: some VerifiedCluster, now: Instant)
+        -> [OperationAction]
+    {
+        var actions: [OperationAction] = []
         var notes: [ShardID: String] = [:]
         for attempt in Array(attempts.elements) {
             let id = attempt.shard.id
@@ -121,7 +172,7 @@ struct TableVerification: Sendable {
             case .finished(let result): (results[id], timeouts[id]) = (result, nil)
             }
             attempts.remove(id)
-            if let command = attempt.command { actions.append(.forget(command: command)) }
+            actions.append(.forgetCommands(about: .shard(id)))
         }
         recordResults(in: cluster)
         actions += beginAttempts(in: cluster, notes: &notes, now: now)
@@ -129,40 +180,16 @@ struct TableVerification: Sendable {
         return actions
     }
 
-    mutating func didSend(_ command: UInt64, for shard: ShardID) {
-        attempts.update(shard) { $0.command = command }
-    }
-
-    /// A refused command is repeated after its timeout.
-    mutating func observe(_ outcome: CommandOutcome) {
-        guard let attempt = attempts.elements.first(where: { $0.command == outcome.id }) else {
-            return
-        }
-        attempts.update(attempt.shard.id) {
-            $0.command = nil
-            if outcome.error == nil { $0.step = .reading }
-        }
-    }
-
-    /// For a pause or the end. The replicas would otherwise keep reading, and hold their views of the engines.
-    mutating func suspend(in cluster: some VerifiedCluster) -> [Action] {
+    /// Stops the replicas for a pause or the end. They would otherwise keep reading, and hold their views of the engines.
+    mutating func suspend(in cluster: some VerifiedCluster) -> [OperationAction] {
         defer { (attempts, note) = (SortedRecords(), "") }
-        return attempts.elements.flatMap { attempt -> [Action] in
+        return attempts.elements.flatMap { attempt -> [OperationAction] in
             // Stopping would also end the copy or the digests of a competitor.
             let current = cluster.verifiedShard(attempt.shard.id)
             let isOwn = current?.shard == attempt.shard && current?.competitor == nil
-            return (isOwn ? [.stop(attempt.shard)] : [])
-                + (attempt.command.map { [.forget(command: $0)] } ?? [])
+            return (isOwn ? [.holdAllReplicas(attempt.shard.id, in: attempt.shard.group)] : [])
+                + [.forgetCommands(about: .shard(attempt.shard.id))]
         }
-    }
-
-    /// The record, if it has advanced and was not stored recently.
-    mutating func takeRecordToStore(now: Instant) -> VerificationRecord? {
-        guard record.shardCount != stored.shardCount, now - stored.at >= Self.storeInterval else {
-            return nil
-        }
-        stored = (record.shardCount, now)
-        return record
     }
 
     // MARK: Order
@@ -202,9 +229,9 @@ struct TableVerification: Sendable {
     /// Each node reads one shard at a time.
     private mutating func beginAttempts(
         in cluster: some VerifiedCluster, notes: inout [ShardID: String], now: Instant
-    ) -> [Action] {
+    ) -> [OperationAction] {
         var busyNodes = Set(attempts.elements.flatMap { $0.replicas.map(\.node) })
-        var actions: [Action] = []
+        var actions: [OperationAction] = []
         for id in queue?.prefix(Self.windowShards) ?? []
         where results[id] == nil && attempts[id] == nil {
             guard let current = cluster.verifiedShard(id) else { continue }
@@ -220,7 +247,9 @@ struct TableVerification: Sendable {
                     Attempt(
                         shard: current.shard, replicas: current.liveReplicas,
                         appliedIndex: max(current.appliedIndex, newest), startedAt: now), for: id)
-                actions.append(.inspect(current.shard, leader: leader))
+                let inspect = NodeCommand.Action.shard(
+                    current.shard.group, .inspect(id, current.shard.epoch))
+                actions.append(.request(inspect, to: leader, about: .shard(id)))
             }
         }
         return actions
@@ -280,4 +309,8 @@ struct TableVerification: Sendable {
             divergence: differing.isEmpty ? nil : divergence,
             lacksReplicas: compared.count < current.replicaCount)
     }
+}
+
+extension OperationStatus {
+    public var verifiedPercent: Int { (machine as? TableVerification)?.percent ?? 0 }
 }

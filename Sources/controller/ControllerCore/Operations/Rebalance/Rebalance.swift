@@ -1,0 +1,124 @@
+import KVBase
+import ShardCore
+
+/// What a rebalance can read of the cluster.
+protocol RebalanceCluster {
+    var settings: ControllerSettings { get }
+    var operations: Operations { get }
+    var balance: ClusterBalance { get }
+    /// When this controller became active.
+    var actingSince: Instant { get }
+    /// Whether the automatic balancer is in the middle of a plan.
+    var isBalancerBusy: Bool { get }
+
+    /// Returns the group's requests per second.
+    func requestRate(of group: GroupID) -> UInt64
+    /// Returns the best next step. Until the load statistics are settled, only replica counts are considered.
+    func nextRebalanceStep(_ limits: RebalanceLimits, isSettled: Bool, balancesLoad: Bool)
+        -> RebalanceStep?
+    /// Returns the remaining steps, as far as they can be foreseen.
+    func forecastRebalance(_ limits: RebalanceLimits, now: Instant) -> RebalancePlan
+    /// Returns why some group cannot be rebalanced now.
+    func obstacleToRebalance() -> String?
+}
+
+/// `kvctl cluster rebalance` takes the balancer's steps without their waiting times, until none is left. Each step is an
+/// operation of its own, a *part*. So the stored parts are the whole state: it alternates between waiting for the
+/// last part and `startNextPart`.
+///
+/// It terminates because a replica moves only to a node that remains the emptier one, no leader or shard moves twice,
+/// and the steps for load are limited in number.
+struct Rebalance: OperationMachine {
+    static let stepsMax = 100
+    /// How long to wait for load statistics after a step. Leaders report about once a second, and their counts cover
+    /// the last few seconds.
+    private static let settlingTime = Nanoseconds.seconds(5)
+    /// A new leader needs this long to count its load in full.
+    private static let countingTime = Nanoseconds.seconds(12)
+
+    static func start(_ plan: RebalancePlan) -> NewOperation {
+        var record = OperationRecord(kind: .rebalance, step: .moving)
+        record.outcome = "before: \(plan.before.summary)"
+        return NewOperation(
+            change: OperationChange(record: record),
+            description:
+                "rebalances the cluster in \(steps(plan.steps.count))\(plan.isCut ? " or more" : ""), "
+                + "\(quantity(plan.bytes)) to copy; \(plan.before.summary)")
+    }
+
+    func advance(_ operation: OperationSnapshot, in cluster: some RebalanceCluster, now: Instant)
+        -> [OperationAction]
+    {
+        let record = operation.record
+        let parts = cluster.operations.elements.filter { $0.record.parent == record.id }
+            .map(\.record)
+        guard parts.allSatisfy(\.isFinished) else {
+            return [
+                .measure(.reached(max(operation.reportedBytes, UInt64(parts.count)))), .note(""),
+            ]
+        }
+        if record.isCancelled {
+            let outcome =
+                "stopped by the operator after \(Self.steps(doneOf: parts)), not rolled back; "
+                + "\(record.outcome); now: \(cluster.balance.summary)"
+            return [.end(record, as: .cancelled, outcome)]
+        }
+        guard !record.isPaused, operation.isDue else { return [] }
+        return [.wait(until: now + cluster.settings.commandTimeout)]
+            + startNextPart(operation, after: parts, in: cluster, now: now)
+    }
+
+    private func startNextPart(
+        _ operation: OperationSnapshot, after parts: [OperationRecord],
+        in cluster: some RebalanceCluster, now: Instant
+    ) -> [OperationAction] {
+        let record = operation.record
+        let limits = Self.limits(after: parts, since: record.startedAt)
+        let hasMovedLoad = parts.last.map {
+            $0.work == nil && cluster.requestRate(of: $0.group) >= cluster.settings.splitLoadMin
+        }
+        let wait = hasMovedLoad == true ? Self.countingTime : Self.settlingTime
+        let isSettled =
+            !cluster.isBalancerBusy
+            && (parts.isEmpty && now - cluster.actingSince >= Self.settlingTime
+                || now - operation.progressedAt >= wait)
+        if let step = cluster.nextRebalanceStep(
+            limits, isSettled: isSettled, balancesLoad: parts.count < Self.stepsMax)
+        {
+            // The count includes the forecast, so that operators can see how many steps are left.
+            let total = parts.count + cluster.forecastRebalance(limits, now: now).steps.count
+            return [.measure(.counted(UInt64(total))), .note(""), .beginRebalanceStep(step)]
+        }
+        if let obstacle = cluster.obstacleToRebalance() { return [.note(obstacle)] }
+        guard isSettled else { return [.note("waiting for new load statistics")] }
+        let outcome =
+            "\(Self.steps(doneOf: parts)), no further improvement is possible; \(record.outcome); "
+            + "now: \(cluster.balance.summary)"
+        return [.end(record, as: .done, outcome)]
+    }
+
+    func cancel(_ operation: OperationSnapshot, in cluster: some RebalanceCluster, now: Instant)
+        -> [OperationAction]
+    {
+        [.store(OperationChange(record: operation.record))]
+    }
+
+    /// Excludes what the parts have moved, and what they failed to move.
+    private static func limits(after parts: [OperationRecord], since: UInt64) -> RebalanceLimits {
+        var limits = RebalanceLimits(since: since)
+        for part in parts {
+            if part.kind == .transfer { limits.leaders.append(part.group) }
+            if let work = part.work { limits.shards.append(work.moving) }
+            guard part.step != .done else { continue }
+            if let work = part.work { limits.shards.append(work.shard) }
+            if part.kind == .replaceReplica { limits.groups.append(part.group) }
+        }
+        return limits
+    }
+
+    private static func steps(_ count: Int) -> String { count == 1 ? "1 step" : "\(count) steps" }
+
+    private static func steps(doneOf parts: [OperationRecord]) -> String {
+        steps(parts.count { $0.step == .done })
+    }
+}

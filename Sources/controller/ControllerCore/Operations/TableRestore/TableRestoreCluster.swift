@@ -1,0 +1,57 @@
+import KVBase
+import ShardCore
+
+/// What a table restore or a drill can read of the cluster.
+protocol TableRestoreCluster {
+    var settings: ControllerSettings { get }
+    var level: FormatVersion { get }
+    var ids: IDAllocators { get }
+    var tables: Tables { get }
+    var shards: Shards { get }
+    var owners: Owners { get }
+    var operations: Operations { get }
+    var restoreSources: RestoreSources { get }
+
+    /// Returns the group's leader if it is live and serving.
+    func serving(_ group: GroupID) -> NodeID?
+    /// Returns the last applied index that the group's leader reported.
+    func leaderApplied(of group: GroupID) -> LogIndex
+    /// Compares the digests that the group's replicas computed above a log index.
+    func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison
+    /// Returns how long to wait for the digests of the first request.
+    func digestPatience(for shard: Shard) -> Nanoseconds
+    /// Returns nil unless the shard belongs to a quorum table and its group exists.
+    func restoreReplicas(of shard: Shard, _ table: Table) -> QuorumRestoreReplicas?
+    /// Returns how many pages of these groups the data backup still lacks.
+    func pagesAwaitingBackup(in groups: Set<GroupID>) -> UInt64
+    func keyText(_ key: Bytes, of table: TableID) -> String
+}
+
+/// The replicas that can take part in restoring a shard of a quorum table.
+struct QuorumRestoreReplicas {
+    var live: [ReplicaID]
+    /// These can read the backup and distribute the records. The list is empty until enough have the shard.
+    var readers: [Placement]
+    var areAllLive: Bool
+}
+
+extension Controller: TableRestoreCluster {
+    func restoreReplicas(of shard: Shard, _ table: Table) -> QuorumRestoreReplicas? {
+        guard let status = owners[shard.id], let group = groups[shard.group] else { return nil }
+        let live = zip(group.record.placements, group.reports).filter { placement, report in
+            nodes[placement.node]?.isLive == true && report?.state == .active
+        }.map(\.0)
+        let holding = live.filter { status.settled.contains($0.replica) }
+        let configured = holding.filter { nodes[$0.node]?.backup != nil }
+        let readers = configured.isEmpty ? holding : configured
+        return QuorumRestoreReplicas(
+            live: live.map(\.replica), readers: isReady(status, table) ? readers : [],
+            areAllLive: live.count == group.record.placements.count)
+    }
+
+    func pagesAwaitingBackup(in groups: Set<GroupID>) -> UInt64 {
+        guard hasDataBackup else { return 0 }
+        return dataBackup.elements.filter { groups.contains($0.source) && !$0.isAway }
+            .reduce(0) { $0 + UInt64($1.report?.pagesDue ?? 1) }
+    }
+}
