@@ -22,7 +22,7 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
     let groupsLackingStreams: Set<GroupID> = []
     let isStoringReconciliation = false
     let isBalancerBusy = false
-    var ids = IDAllocators(table: 10, shard: 10)
+    var ids = IDAllocators()
     var nodes = Nodes()
     var groups = Groups()
     var tables: Tables
@@ -50,6 +50,7 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
                     replicas: 3, state: state)
             }, &shards)
         self.shards = shards
+        (ids.table, ids.shard) = (10, 10)
         let placements = (UInt32(1)...3).map {
             Placement(replica: ReplicaID($0), node: NodeID($0), disk: 0)
         }

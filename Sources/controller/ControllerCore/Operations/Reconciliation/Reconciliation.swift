@@ -1,5 +1,6 @@
 import KVBase
 import ShardCore
+import ValueCore
 
 /// Makes the groups and the map agree on the shards after an unsafe quorum recovery (docs/internals/repair.md).
 /// One operation serves all recoveries, because a shard that one group lacks may be in another.

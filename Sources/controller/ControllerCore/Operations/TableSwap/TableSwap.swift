@@ -1,6 +1,7 @@
 import KVBase
 import QuorumCore
 import ShardCore
+import ValueCore
 
 /// Exchanges the names of two tables (docs/internals/operations.md).
 ///
