@@ -123,8 +123,6 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
     func hasSubstitute(_ node: NodeID) -> Bool { false }
     func serves(_ group: GroupStatus) -> Bool { true }
     func lackOfService(_ group: GroupStatus) -> String { "" }
-    func mayComeBack(_ node: NodeStatus) -> Bool { node.health == .suspect }
-    func recovery(endangering former: FormerShard) -> OperationID? { nil }
     func obstacle(to record: OperationRecord, _ work: ShardWork) -> String? { obstacle }
     func objection(toHandover work: ShardWork) -> String? { nil }
     func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)

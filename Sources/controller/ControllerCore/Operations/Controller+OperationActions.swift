@@ -1,46 +1,9 @@
-// Gives an operation its snapshot, and carries out the actions that its step returns.
+// Carries out the actions that the step of an operation returns.
 
 import KVBase
 import ShardCore
 
 extension Controller {
-    func snapshot(of status: OperationStatus, now: Instant) -> OperationSnapshot {
-        let copyTime = status.lastCopy.flatMap { $0.pace?.milliseconds(for: $0.bytes) } ?? 0
-        return OperationSnapshot(
-            record: status.record, isPaused: operations.isHeldBack(status.record),
-            mayHaveSent: status.mayHaveSent, isHoldDue: now >= status.holdAgainAt,
-            reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied,
-            lastCopyTime: .milliseconds(min(copyTime, 86_400_000)),
-            isDue: now >= status.sendAgainAt, isConfirmed: status.isConfirmed,
-            isAwaitingOutcome: status.command != 0, note: status.note)
-    }
-
-    /// Calls the operation's machine, keeps its new state, and then carries out the actions that it returned.
-    mutating func run(
-        _ id: OperationID, now: Instant, into effects: inout ControllerEffects,
-        _ step: (inout any OperationMachine, OperationSnapshot, Controller) -> [OperationAction]
-    ) {
-        guard let status = operations[id],
-            var machine = status.machine ?? status.record.makeMachine()
-        else { return }
-        let actions = step(&machine, snapshot(of: status, now: now), self)
-        operations.update(id) { $0.machine = machine }
-        perform(actions, of: id, now: now, into: &effects)
-    }
-
-    /// Delivers an event that only one type of machine understands. Other machines ignore it.
-    mutating func run<Machine: OperationMachine>(
-        _ id: OperationID, as type: Machine.Type, now: Instant,
-        into effects: inout ControllerEffects,
-        _ step: (inout Machine, OperationSnapshot, Controller) -> [OperationAction]
-    ) {
-        run(id, now: now, into: &effects) { machine, operation, cluster in
-            guard var typed = machine as? Machine else { return [] }
-            defer { machine = typed }
-            return step(&typed, operation, cluster)
-        }
-    }
-
     /// Carries out actions in order. `request` is answered once the operation that they begin is stored.
     mutating func perform(
         _ actions: [OperationAction], of id: OperationID = .none, request: RequestID? = nil,
@@ -95,6 +58,41 @@ extension Controller {
                     into: &effects)
             case .note(let text): operations.note(text, of: id)
             case .measure(let measurement): record(measurement, of: id, now: now)
+            case .request(let command, let node, let subject):
+                let sent = outbox.command(node, command, .subject(subject, of: id))
+                if let old = operations.didSend(sent, about: subject, of: id) { outbox.forget(old) }
+            case .forgetCommands(let subject):
+                for sent in operations.removeCommands(about: subject, of: id) {
+                    outbox.forget(sent)
+                }
+            case .wake: operations.wake(id)
+            case .storeHiddenTable(let table, let ranges, let change):
+                storeHiddenTable(table, ranges, with: change, now: now, into: &effects)
+            case .createTable(let procedure):
+                tables.begin(procedure)
+                tables.wake(procedure.table.id)
+            case .abandonTable(let table): abandon(table, into: &effects)
+            case .dropTable(let table, let shards):
+                beginDrop(table, shards: shards, areChanged: true, [], into: &effects)
+            case .expectClaim(let holder, let table):
+                tables.claims.expect(holder, underNameOf: table)
+            case .assignRestoreSource(let shard, let node, let work):
+                restoreSources.order(node, toRead: shard, work, of: id, &outbox, now: now)
+            case .closeRestoreSource: restoreSources.end(id)
+            case .beginRebalanceStep(let step): beginPart(step, of: id, now: now, into: &effects)
+            case .extendReconciliation(let other, let group):
+                run(other, as: Reconciliation.self, now: now, into: &effects) {
+                    machine, _, cluster in
+                    machine.extend(to: group, nextTable: TableID(cluster.ids.table))
+                    return []
+                }
+            case .recoverOwners(let group):
+                guard let record = operations[id]?.record, let group = groups[group] else {
+                    continue
+                }
+                perform(
+                    OwnerRecovery.advance(record, group, in: self), of: id, now: now, into: &effects
+                )
             }
         }
     }
@@ -118,6 +116,14 @@ extension Controller {
             operations.copy(id, now: now) { $0.count(report, now: now) }
         case .copyReached(let bytes): operations.copy(id, now: now) { $0.reach(bytes, now: now) }
         case .verified(let bytes, let duration): operations.didVerify(bytes, of: id, in: duration)
+        case .counted(let count): operations.update(id) { $0.reached = count }
+        case .restored(let bytes, let records, let isThrottled):
+            let isPaused = operations[id]?.record.isPaused == true
+            operations.copy(id, now: now) { progress in
+                if isThrottled { progress.noteThrottled(now: now) }
+                progress.reach(bytes, records: records, now: now)
+                if isPaused { progress.interrupt() }
+            }
         }
     }
 }

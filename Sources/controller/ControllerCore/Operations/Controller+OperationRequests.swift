@@ -35,7 +35,9 @@ extension Controller {
             case .transfer(let group, let node):
                 let new = try LeaderTransfer.start(of: group, to: node, in: self)
                 begin(new, request: request, now: now, into: &effects)
-            case .rebalance: try beginRebalance(request, now: now, into: &effects)
+            case .rebalance:
+                let plan = try planRebalance(now: now)
+                begin(Rebalance.start(plan), request: request, now: now, into: &effects)
             case .backup: try beginBackup(.backup, request, now: now, into: &effects)
             case .verifyBackup: try beginBackup(.verifyBackup, request, now: now, into: &effects)
             case .backUpData: try beginBackup(.backupData, request, now: now, into: &effects)
@@ -45,7 +47,8 @@ extension Controller {
             case .drill(let table): try drill(table, request, now: now, into: &effects)
             case .swapTables(let name, let other):
                 let plan = try SwapPlan(name, with: other, in: self)
-                start(plan, request: request, now: now, into: &effects)
+                let swap = TableSwap.start(plan, owners: owners)
+                begin(swap, request: request, now: now, into: &effects)
             case .verifyTables(let name):
                 try beginVerification(of: name, request, now: now, into: &effects)
             case .split(let split):

@@ -1,84 +1,88 @@
-// Driving operations: each goes as far as it can now, and its commands are repeated until their effect
-// is seen. How they are asked for is in Controller+OperationRequests.swift, how their steps are stored in
-// Controller+OperationSteps.swift; each kind has files of its own.
+// Runs the machines of operations. The runner is the same for every kind: it gives a machine its snapshot,
+// carries out the actions that it returns, and lets pauses and cancellations go first.
 
 import KVBase
 import ShardCore
 
 extension Controller {
-    /// What may be told of: a new operation that never reaches the store gives its id to another one.
+    /// Only stored operations are shown, because one that never reaches the store passes its ID on to another.
     public var storedOperations: [OperationStatus] { operations.elements.filter(\.isStored) }
 
     public func storedOperation(_ id: OperationID) -> OperationStatus? {
         operations[id].flatMap { $0.isStored ? $0 : nil }
     }
 
-    /// Takes an operation as far as it goes now.
-    mutating func pump(
-        _ id: OperationID, now: Instant, into effects: inout ControllerEffects
-    ) {
+    /// Takes an operation as far as it can go now. Nothing happens while its record is being stored.
+    mutating func pump(_ id: OperationID, now: Instant, into effects: inout ControllerEffects) {
         guard isActing, let status = operations[id], !status.isStoring else { return }
         guard !status.record.isFinished else {
-            let ended = DatabaseError(
-                .refused, "operation \(id) has ended: \(status.record.step)")
+            let ended = DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
             for request in status.cancellations + status.pauses.map(\.request) {
                 outbox.answer(request, .failure(ended))
             }
-            operations.update(id) { status in
-                status.cancellations = []
-                status.pauses = []
-            }
-            return
+            return operations.update(id) { ($0.cancellations, $0.pauses) = ([], []) }
         }
-        if !status.pauses.isEmpty { return storePause(status, now: now, into: &effects) }
+        guard status.pauses.isEmpty else { return storePause(status, now: now, into: &effects) }
         if !status.cancellations.isEmpty || operations.losesParent(status.record) {
-            if let obstacle = obstacleToCancel(status) {
-                for request in status.cancellations {
-                    outbox.answer(request, .failure(obstacle))
-                    decide(
-                        "refused cancel of operation \(id): \(obstacle.message)",
-                        event: .plain(.refused),
-                        operation: id, now: now, into: &effects)
-                }
-                operations.update(id) { $0.cancellations = [] }
-            } else {
+            guard let obstacle = obstacleToCancel(status) else {
                 return startCancel(status, now: now, into: &effects)
             }
+            for request in status.cancellations {
+                outbox.answer(request, .failure(obstacle))
+                decide(
+                    "refused cancel of operation \(id): \(obstacle.message)",
+                    event: .plain(.refused), operation: id, now: now, into: &effects)
+            }
+            operations.update(id) { $0.cancellations = [] }
         }
-        if status.machine != nil || status.record.makeMachine() != nil {
-            guard !status.isProposed else { return }
-            return run(id, now: now, into: &effects) { $0.advance($1, in: $2, now: now) }
-        }
-        switch status.record.kind {
-        case .rebalance: pumpRebalance(status, now: now, into: &effects)
-        case .backup, .verifyBackup, .backupData, .verifyData:
-            pumpBackup(status, now: now, into: &effects)
-        case .restoreTable, .drill: pumpRestore(status, now: now, into: &effects)
-        case .revive: pumpQuorumRecovery(status, now: now, into: &effects)
-        case .reconcile: pumpReconciliation(status, now: now, into: &effects)
-        case .swapTables: pumpSwap(status, now: now, into: &effects)
-        case .verifyTables: pumpVerification(status, now: now, into: &effects)
-        default: break
+        guard !status.isProposed else { return }
+        run(id, now: now, into: &effects) { $0.advance($1, in: $2, now: now) }
+    }
+
+    // MARK: Calling a machine
+
+    private func snapshot(of status: OperationStatus, now: Instant) -> OperationSnapshot {
+        let copyTime = status.lastCopy.flatMap { $0.pace?.milliseconds(for: $0.bytes) } ?? 0
+        return OperationSnapshot(
+            record: status.record, isPaused: operations.isHeldBack(status.record),
+            mayHaveSent: status.mayHaveSent, isHoldDue: now >= status.holdAgainAt,
+            reportedBytes: status.reached, progressedAt: status.reachedAt, copied: status.copied,
+            lastCopyTime: .milliseconds(min(copyTime, 86_400_000)),
+            isDue: now >= status.sendAgainAt, isConfirmed: status.isConfirmed,
+            isAwaitingOutcome: status.command != 0, note: status.note,
+            isStoring: status.isStoring)
+    }
+
+    /// Calls the operation's machine, keeps its new state, and then carries out the actions that it returned.
+    mutating func run(
+        _ id: OperationID, now: Instant, into effects: inout ControllerEffects,
+        _ step: (inout any OperationMachine, OperationSnapshot, Controller) -> [OperationAction]
+    ) {
+        guard let status = operations[id],
+            var machine = status.machine ?? status.record.makeMachine()
+        else { return }
+        let actions = step(&machine, snapshot(of: status, now: now), self)
+        operations.update(id) { $0.machine = machine }
+        perform(actions, of: id, now: now, into: &effects)
+    }
+
+    /// Delivers an event that only one type of machine understands. Other machines ignore it.
+    mutating func run<Machine: OperationMachine>(
+        _ id: OperationID, as type: Machine.Type, now: Instant,
+        into effects: inout ControllerEffects,
+        _ step: (inout Machine, OperationSnapshot, Controller) -> [OperationAction]
+    ) {
+        run(id, now: now, into: &effects) { machine, operation, cluster in
+            guard var typed = machine as? Machine else { return [] }
+            defer { machine = typed }
+            return step(&typed, operation, cluster)
         }
     }
 
-    mutating func operationOutcome(
-        _ id: OperationID, _ outcome: CommandOutcome, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        guard let status = operations[id] else { return }
-        if status.record.swap != nil { return swapOutcome(id, outcome) }
-        if status.verification != nil {
-            return operations.update(id) { $0.verification?.observe(outcome) }
-        }
-        if status.record.work != nil {
-            return shardCommandEnded(status, outcome, now: now, into: &effects)
-        }
-        nodeCommandEnded(status, outcome, now: now, into: &effects)
-    }
+    // MARK: Pauses and cancellations
 
     /// Stores the newest of the waiting requests to pause or resume.
-    mutating func storePause(
+    private mutating func storePause(
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
         let id = status.record.id
@@ -97,5 +101,40 @@ extension Controller {
             group: record.group, operation: id, shard: record.work?.shard ?? .none, now: now,
             into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)
+    }
+
+    func obstacleToCancel(_ status: OperationStatus) -> DatabaseError? {
+        (status.machine ?? status.record.makeMachine())?
+            .obstacleToCancel(snapshot(of: status, now: stepTime), in: self)
+    }
+
+    /// The waiting requests are answered once the machine's next change is stored.
+    mutating func startCancel(
+        _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
+    ) {
+        let id = status.record.id
+        var record = status.record
+        let requests = status.requests + status.cancellations
+        guard !record.isCancelled else {
+            for request in requests { outbox.answer(request, .success(id)) }
+            return operations.update(id) { ($0.requests, $0.cancellations) = ([], []) }
+        }
+        operations.update(id) { ($0.requests, $0.cancellations) = (requests, []) }
+        record.isCancelled = true
+        record.isPaused = false
+        record.isStopped = !status.cancellations.isEmpty
+        if record.isStopped, let rule = RuleName(rawValue: record.origin) {
+            let setting = RuntimeSetting.holdAfterCancel
+            decide(
+                "\(rule.rawValue) will not retry this for \(setting.write(runtime[setting])): the "
+                    + "operator stopped operation \(id)", event: .plain(.ruleNotice),
+                nodes: [record.old.node].filter { $0 != .none },
+                group: record.group, operation: id, now: now, into: &effects)
+        }
+        run(id, now: now, into: &effects) { machine, operation, cluster in
+            var cancelled = operation
+            cancelled.record = record
+            return machine.cancel(cancelled, in: cluster, now: now)
+        }
     }
 }

@@ -4,6 +4,18 @@ import KVBase
 import ShardCore
 
 extension Controller {
+    mutating func operationOutcome(
+        _ id: OperationID, _ outcome: CommandOutcome, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        guard let status = operations[id] else { return }
+        if status.record.work == nil {
+            nodeCommandEnded(status, outcome, now: now, into: &effects)
+        } else {
+            shardCommandEnded(status, outcome, now: now, into: &effects)
+        }
+    }
+
     // MARK: Commands to a node
 
     /// Only the newest command of a step counts.
@@ -20,7 +32,7 @@ extension Controller {
         }
     }
 
-    mutating func nodeCommandEnded(
+    private mutating func nodeCommandEnded(
         _ status: OperationStatus, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {
@@ -55,7 +67,7 @@ extension Controller {
         guard let leader = serving(group) else {
             return operations.note("group \(group) has no serving leader", of: id)
         }
-        guard !awaitsReconciliation(group) else {
+        guard !operations.awaitsReconciliation(group) else {
             return operations.note(
                 "group \(group) may hold outdated shards after a quorum recovery", of: id)
         }
@@ -85,7 +97,7 @@ extension Controller {
         }
     }
 
-    mutating func shardCommandEnded(
+    private mutating func shardCommandEnded(
         _ status: OperationStatus, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {

@@ -5,8 +5,6 @@ protocol FormerShardCluster: ClusterState {
     var leftovers: PendingDeletions { get }
     /// Returns whether `time` has passed since `at`, which is in milliseconds since 1970.
     func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool
-    /// Returns a running quorum recovery that may return the shard to the group which it has left.
-    func recovery(endangering former: FormerShard) -> OperationID?
 }
 
 /// Deletes the copy that a moved shard has left in its source group. Only the record is durable, so a new
@@ -90,7 +88,7 @@ public struct FormerShardRelease: Sendable {
             return forget("was deleted with its group")
         }
         if record.departure == .handedOver {
-            if let recovery = cluster.recovery(endangering: record) {
+            if let recovery = cluster.operations.recovery(endangering: record, in: cluster.shards) {
                 return wait("waits for the quorum recovery in operation \(recovery)")
             }
         } else if cluster.tables[record.table]?.state == .active {

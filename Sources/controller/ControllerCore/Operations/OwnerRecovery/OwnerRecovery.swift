@@ -13,8 +13,6 @@ public struct OwnerLoss: Sendable {
 
 protocol OwnerRecoveryCluster: QuorumGroupState {
     func serves(_ group: GroupStatus) -> Bool
-    /// Returns whether the node is known neither to be down nor to be up.
-    func mayComeBack(_ node: NodeStatus) -> Bool
 }
 
 /// The unsafe quorum recovery of a group of quorum tables. The group has permanently lost so many owners
@@ -55,7 +53,7 @@ enum OwnerRecovery {
                     + "from them, and nothing is lost")
         }
         if let placement = members.first(where: {
-            cluster.nodes[$0.node].map(cluster.mayComeBack) == true
+            cluster.nodes[$0.node]?.mayComeBack == true
         }) {
             throw DatabaseError(
                 .unavailable,

@@ -1,0 +1,78 @@
+// Connects a `TableVerification` to the controller: its view of the cluster, and its start.
+
+import KVBase
+import ShardCore
+
+extension Controller: VerifiedCluster {
+    var verifiableShards: [Shard] { shards.elements.filter { isVerifiable($0.table) } }
+
+    var quorumTableCount: Int { tables.elements.count { $0.quorum != nil } }
+
+    func verifiedShard(_ id: ShardID) -> VerifiedShard? {
+        guard let shard = shards[id], isVerifiable(shard.table), let table = tables[shard.table],
+            let group = groups[shard.group]
+        else { return nil }
+        let placements = group.record.placements
+        let live = placements.enumerated().compactMap { index, place -> VerifiedShard.Replica? in
+            guard let node = nodes[place.node], node.isLive, group.reports[index]?.state == .active
+            else { return nil }
+            return VerifiedShard.Replica(
+                id: place.replica, node: place.node, nodeName: node.record.name,
+                incarnation: node.incarnation)
+        }
+        return VerifiedShard(
+            shard: shard, tableName: table.name, liveReplicas: live, replicaCount: placements.count,
+            leader: serving(shard.group), appliedIndex: leaderApplied(of: shard.group),
+            digests: (shards.digests[id] ?? []).filter {
+                $0.group == shard.group && $0.epoch == shard.epoch
+            },
+            // Pages are read twice, and a busy node reads at a quarter of `scrub.rate`.
+            competitor: competitor(for: shard), patience: digestPatience(for: shard) * 4,
+            isOfDatabase: table.database != nil)
+    }
+
+    private func isVerifiable(_ table: TableID) -> Bool {
+        tables[table].map { $0.state == .active && $0.quorum == nil } ?? false
+    }
+
+    private func competitor(for shard: Shard) -> OperationID? {
+        if let running = operations.working(on: shard.id), running.hasBegun {
+            return running.record.id
+        }
+        let drill = operations.open.first {
+            $0.restoreProgress?.underWay[shard.id] != nil && !$0.record.isPaused
+        }
+        return drill?.record.id
+            ?? leftovers.former.elements.first { $0.provesOwner == shard.id }?.record.operation
+    }
+}
+
+extension Controller {
+    /// Without a name, all tables are verified.
+    mutating func beginVerification(
+        of name: String?, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        try requireFormatVersion(.shardInspection, for: "table verifications")
+        if let running = operations.open.first(where: { $0.record.kind == .verifyTables }) {
+            throw isWorkedOn("the tables", running)
+        }
+        var scope = TableID.none...(tables.elements.map(\.id).max() ?? .none)
+        if let name {
+            guard let id = tables.id(named: name), tables.isActive(id) else {
+                throw DatabaseError(.tableNotFound, "there is no table named \(name.prefix(140))")
+            }
+            guard isVerifiable(id) else {
+                throw DatabaseError(
+                    .refused,
+                    "table \(name) is a quorum table, whose replicas may differ at any time; "
+                        + "anti-entropy compares and repairs them continuously")
+            }
+            scope = id...id
+        }
+        var record = OperationRecord(kind: .verifyTables, step: .verifying)
+        record.verification = VerificationRecord(tables: scope, named: name)
+        begin(
+            OperationChange(record: record), request: request,
+            "verifies " + (name.map { "table \($0)" } ?? "all tables"), now: now, into: &effects)
+    }
+}
