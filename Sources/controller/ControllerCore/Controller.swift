@@ -224,7 +224,9 @@ public struct Controller: Sendable {
     private mutating func flush(now: Instant, into effects: inout ControllerEffects) {
         if case .candidate = standing { return }
         for table in tables.takeWoken() { pump(table, now: now, into: &effects) }
-        for operation in operations.takeWoken() { pump(operation, now: now, into: &effects) }
+        for operation in operations.takeWoken() {
+            advanceOperation(operation, now: now, into: &effects)
+        }
         if flushes.isDue { advanceFlushes(now: now) }
         let list = outbox.takeNominations()
         if !list.isEmpty {
@@ -268,7 +270,7 @@ public struct Controller: Sendable {
         }
         evaluateRules(into: &effects)
         for operation in operations.open {
-            pump(operation.record.id, now: now, into: &effects)
+            advanceOperation(operation.record.id, now: now, into: &effects)
         }
         assignDuties(now: now, into: &effects)
         sweepRetired(now: now, into: &effects)

@@ -58,7 +58,7 @@ extension Controller {
                 groups.update(report.group) { $0.isServing = report.isServing }
                 if report.isServing { noteService(of: report.group, now: now) }
                 tables.wake(waitingFor: report.group)
-                touchMoves(of: report.group)
+                wakeOperations(on: report.group)
             }
             if groups[report.group]?.leader.node == node {
                 observeLags(report, isFirst: isFirst, now: now, into: &effects)
@@ -220,7 +220,7 @@ extension Controller {
         effects.append(
             .decided("node \(leader.node) leads group \(leader.group) in term \(leader.term)"))
         tables.wake(waitingFor: leader.group)
-        touchMoves(of: leader.group)
+        wakeOperations(on: leader.group)
     }
 
     private mutating func maybeConsider(

@@ -14,7 +14,7 @@ extension Controller {
             switch action {
             case .send(let command, let group, let isUrgent):
                 guard let status = operations[id] else { continue }
-                tell(status, group, command, isUrgent: isUrgent, now: now)
+                sendToLeader(status, group, command, isUrgent: isUrgent, now: now)
             case .sendToNode(let command, let node): send(id, to: node, command, now: now)
             case .command(let command, let node, let target):
                 _ = outbox.command(node, command, target)
@@ -39,7 +39,7 @@ extension Controller {
             case .holdSnapshot(let replica, let group, let nodes):
                 for node in nodes { _ = outbox.command(node, .holdFill(group, replica), .hold) }
                 scheduleHold(of: id, now: now)
-            case .runAgain: pump(id, now: now, into: &effects)
+            case .runAgain: advanceOperation(id, now: now, into: &effects)
             case .begin(let new): begin(new, request: request, now: now, into: &effects)
             case .startReplacement(let plan, let origin, let reason):
                 start(plan, origin: origin, reason: reason, parent: id, now: now, into: &effects)

@@ -127,7 +127,7 @@ extension Controller {
         if change.held != .none { nodes.update(change.held) { $0.isHeld = true } }
         if change.released != .none { nodes.update(change.released) { $0.isHeld = false } }
         for table in change.swappedTables { publishSwapped(table) }
-        take(change.shards, removed: change.removedShards, now: now)
+        adopt(change.shards, removed: change.removedShards, now: now)
         if let table = change.hiddenTable { tables.keep(table) }
         for shard in change.hidden { shards.set(shard) }
         formed(change.newGroups, now: now)
@@ -138,15 +138,15 @@ extension Controller {
         keep(change.owners)
         if change.record.isFinished { rules.observe(.operationEnded(change.record), now: now) }
         for request in requests { outbox.answer(request, .success(id)) }
-        pump(id, now: now, into: &effects)
+        advanceOperation(id, now: now, into: &effects)
         if change.record.isFinished, change.record.parent != .none {
             operations.update(change.record.parent) { $0.sendAgainAt = .origin }
-            pump(change.record.parent, now: now, into: &effects)
+            advanceOperation(change.record.parent, now: now, into: &effects)
         }
     }
 
     /// Adopts stored shards, and publishes them in the map.
-    mutating func take(_ changed: [Shard], removed: [Shard], now: Instant) {
+    mutating func adopt(_ changed: [Shard], removed: [Shard], now: Instant) {
         loads.follow(changed, in: shards, now: now)
         shards.change(changed, removed: removed)
         for shard in removed {

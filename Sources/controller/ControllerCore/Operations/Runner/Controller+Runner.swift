@@ -13,7 +13,9 @@ extension Controller {
     }
 
     /// Takes an operation as far as it can go now. Nothing happens while its record is being stored.
-    mutating func pump(_ id: OperationID, now: Instant, into effects: inout ControllerEffects) {
+    mutating func advanceOperation(
+        _ id: OperationID, now: Instant, into effects: inout ControllerEffects
+    ) {
         guard isActing, let status = operations[id], !status.isStoring else { return }
         guard !status.record.isFinished else {
             let ended = DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
@@ -90,7 +92,7 @@ extension Controller {
         operations.update(id) { $0.pauses = [] }
         guard isPaused != status.record.isPaused else {
             for (request, _) in status.pauses { outbox.answer(request, .success(id)) }
-            return pump(id, now: now, into: &effects)
+            return advanceOperation(id, now: now, into: &effects)
         }
         operations.update(id) { $0.requests += status.pauses.map(\.request) }
         var record = status.record

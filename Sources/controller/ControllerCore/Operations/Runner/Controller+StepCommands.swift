@@ -52,13 +52,13 @@ extension Controller {
                 $0.commandRefused(error, $1.record, in: $2, now: now)
             }
         }
-        pump(id, now: now, into: &effects)
+        advanceOperation(id, now: now, into: &effects)
     }
 
     // MARK: Commands to a group's log
 
     /// Sends the command to the group's leader if it is due. Clients are waiting for an urgent one.
-    mutating func tell(
+    mutating func sendToLeader(
         _ status: OperationStatus, _ group: GroupID, _ shardCommand: ShardCommand,
         isUrgent: Bool = false, now: Instant
     ) {
@@ -109,7 +109,7 @@ extension Controller {
                 status.machine?.commandSucceeded(outcome)
                 status.note = ""
             }
-            return pump(id, now: now, into: &effects)
+            return advanceOperation(id, now: now, into: &effects)
         }
         // The failure of an older repetition says nothing about the newest.
         guard status.command == outcome.id else { return }
@@ -132,7 +132,7 @@ extension Controller {
     }
 
     /// Lets the operations that wait for a group continue at once, because its leader has changed or begun to serve.
-    mutating func touchMoves(of group: GroupID) {
+    mutating func wakeOperations(on group: GroupID) {
         for status in operations.open {
             // A new leader does not know that a copy is paused.
             operations.update(status.record.id) { $0.holdAgainAt = .origin }
