@@ -1,20 +1,20 @@
-// The active controller as a deterministic state machine: what it knows, and the one door in.
-//
-// Nothing is acted on before it is stored: a decision becomes a `store` effect with a continuation,
-// and the continuation runs when the store answers. The store answers in the order of the effects,
-// so a later decision may build on an earlier one that is still on its way. A refused or failed
-// transaction means another controller acts, or the store is gone: this one resigns.
-
 import KVBase
 import SecurityCore
 import ShardCore
 
+/// The active controller as a deterministic state machine. `step` receives every event, and passes it to the
+/// cluster's records (`State`), the rules (`Rules`) or the runner of operations (`Operations`).
+///
+/// Nothing is acted on before it is stored: a decision becomes a `store` effect with a continuation, which
+/// runs when the store responds. The store responds in the order of the effects, so a decision may build on
+/// an earlier one that is not durable yet. After a refused or failed transaction the controller resigns,
+/// because another one is active or the store is unavailable.
 public struct Controller: Sendable {
     public let settings: ControllerSettings
     var standing: Standing
-    /// Drawn when the cluster was founded.
+    /// The cluster's ID, which was chosen at random when the cluster was created.
     public internal(set) var cluster: UInt64
-    /// The term in which this controller acts.
+    /// The term in which this controller is active.
     public internal(set) var term: Term
     /// The revision of the term record: every transaction compares it, so a deposed controller
     /// changes nothing.
@@ -23,14 +23,14 @@ public struct Controller: Sendable {
     public internal(set) var revision: Revision
 
     var ids: IDAllocators
-    /// After a restore: nodes with an id below it may be known to metadata that was lost.
+    /// After a metadata restore, node IDs below this one may have been issued by metadata that was lost.
     let issuedBelow: NodeID
-    /// As stored.
+    /// The stored state of the upgrade to the next format version.
     public internal(set) var rise: FormatUpgrade
     var isRiseOnItsWay = false
-    /// Controllers and routers, as the shell told last.
+    /// The controllers and routers, as the runtime last reported them.
     var otherDaemons: [FormatUpgrade.Daemon] = []
-    /// The last look at levels, and the wall clock then in milliseconds since 1970.
+    /// When the format versions were last checked, also as wall clock time in milliseconds since 1970.
     var levelsSeen: (at: Instant, clock: UInt64)?
     /// The stored start of the upgrade's waiting period, and when this controller first saw it.
     var upgradeWaitSeen: (since: UInt64, at: Instant)?
@@ -60,15 +60,15 @@ public struct Controller: Sendable {
     var pendingAdmissions: PendingAdmissions
     var log: DecisionLog
     var chronicle: EventDebouncer
-    /// The wall clock as the shell last told it.
+    /// The wall clock as the runtime last reported it.
     var clock: (at: Instant, milliseconds: UInt64)?
-    /// As stored, and with the changes that are on their way to the store.
+    /// `runtime` has the stored settings, and `configured` also the changes that are not durable yet.
     var runtime: RuntimeSettings
     var configured: RuntimeSettings
     /// Why stored settings were not adopted, for the decision log.
     private(set) var ignoredSettings: [String] = []
     var rules = RuleSet()
-    /// Of the shards that any operation has worked on.
+    /// Every shard that an operation has worked on has a history.
     var histories = SortedRecords<ShardID, ShardHistory>()
     var refusals = Refusals()
     var leaderTransfers = LeaderTransfers()
@@ -77,7 +77,7 @@ public struct Controller: Sendable {
     var cleanStops: NodeTimers
     /// When the work that is done once a second is next due.
     private var upkeepAt = Instant.origin
-    /// The time of the step under way.
+    /// The time of the event that is being handled.
     var stepTime: Instant = .origin
 
     var outbox = Outbox()
@@ -151,7 +151,7 @@ public struct Controller: Sendable {
 
     public var proceduresInFlight: Int { tables.procedures.count }
 
-    /// Takes one event. Effects are appended in the order in which they must be carried out.
+    /// Handles one event. Effects are appended in the order in which they must be carried out.
     public mutating func step(
         _ event: ControllerEvent, now: Instant, into effects: inout ControllerEffects
     ) {

@@ -12,7 +12,7 @@ struct OperationSnapshot {
     var mayHaveSent: Bool
     /// Nodes hold a copy only for a short time, so a paused operation renews the hold when it is due.
     var isHoldDue: Bool
-    /// The last byte count that the copying leader reported in this step.
+    /// The furthest point that this step has measured. In a move, it is the leader's last byte count.
     var reportedBytes: UInt64
     /// When the stored step began, last made progress, or last had a reason to make none.
     var progressedAt: Instant
@@ -63,8 +63,6 @@ enum OperationAction {
     case sendToNode(NodeCommand.Action, NodeID)
     /// Sends a command once. The target says where its outcome goes, and `.hold` ignores it.
     case command(NodeCommand.Action, to: NodeID, Outbox.Target)
-    /// Ignores the outcome of a command.
-    case forget(command: UInt64)
     /// The operation is not due again before this time.
     case wait(until: Instant)
     /// Asks the controller's runtime for work, such as writing a backup.

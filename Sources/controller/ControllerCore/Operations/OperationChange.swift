@@ -1,5 +1,3 @@
-// A step of an operation, before it is stored.
-
 import KVBase
 import ShardCore
 
@@ -7,27 +5,28 @@ import ShardCore
 struct OperationChange: Sendable {
     var record: OperationRecord
     var group: GroupRecord?
-    /// Who holds the shards of a group without a leader from now on.
+    /// The new owners of shards of quorum tables.
     var owners: [OwnerRecord] = []
     var nodes: [Node] = []
     var retired: [RetiredReplica] = []
     /// What a finished move leaves in the group that the shard came from.
     var former: FormerShard?
-    /// Nodes to which no replica is given any more, or again.
+    /// A held node receives no replicas until it is released.
     var held: NodeID = .none
     var released: NodeID = .none
-    /// Shards as they are from now on, and those that are no more.
+    /// The shards that change, and those that cease to exist.
     var shards: [Shard] = []
     var removedShards: [Shard] = []
-    /// Of a table that is being restored, and that table where it is new: no map shows them.
+    /// The shards of a table that is being restored, and that table if it is new. The map shows neither.
     var hidden: [Shard] = []
     var hiddenTable: Table?
     /// Both tables of a swap, with the names under which they resume service.
     var swappedTables: [Table] = []
     var newGroups: [GroupRecord] = []
+    /// Whether IDs were allocated for this change, so that their counters must be stored with it.
     var usesIDs = false
 
-    /// Adds all but the operation itself and the counters of ids.
+    /// Adds everything except the operation's record and the ID counters.
     func write(into transaction: inout MetadataTransaction) {
         if let group { transaction.put(group) }
         for owners in owners { transaction.put(owners) }

@@ -2,13 +2,17 @@ import KVBase
 import ShardCore
 
 /// The logic of one kind of operation (docs/internals/operations.md). A machine reads the cluster and
-/// returns actions; the runner in this folder carries them out.
+/// returns actions; the code in `Runner` carries them out.
 ///
 /// A machine lives for one stored step, and none of its state is durable: a new controller creates a new
 /// machine from the record. So every command must be safe to repeat.
 ///
 /// The requirements name `Controller` only so that the runner can call any machine. Each machine declares
 /// the parameter as `some` read-only protocol of its own, such as `ShardMoveCluster`, which tests fake.
+///
+/// A new step within a stored step concerns only its machine. A new stored step is also a case of
+/// `OperationRecord.Step`, and needs a format version. A new kind needs a folder with its machine, a case
+/// of `OperationRecord.Kind`, a line in `makeMachine`, and an `OperationRequest` or a rule that begins it.
 protocol OperationMachine: Sendable {
     /// Returns what to do now. The runner calls this on every tick and after every stored change, but not
     /// while the record is being stored or is only proposed.
@@ -36,9 +40,6 @@ protocol OperationMachine: Sendable {
         _ operation: OperationSnapshot, in cluster: Controller, now: Instant
     ) -> [OperationAction]
 
-    /// The commands that the machine tracks itself. Their outcomes are ignored once the step ends.
-    var commands: [UInt64] { get }
-
     /// Returns the machine for the next stored step if that inherits state from this one, and otherwise nil.
     func successor(at stored: OperationRecord.Step) -> (any OperationMachine)?
 }
@@ -61,8 +62,6 @@ extension OperationMachine {
     ) -> [OperationAction] {
         []
     }
-
-    var commands: [UInt64] { [] }
 
     func successor(at stored: OperationRecord.Step) -> (any OperationMachine)? { nil }
 }

@@ -5,13 +5,12 @@ import ShardCore
 
 /// What an operator asks for.
 public enum OperationRequest: Hashable, Sendable {
-    /// Of one group, or of all groups of the node; `with`: the name of the node that takes over. `isNamed`: an
-    /// operator named it, so it may take from what `disks.reserved` keeps free; else a plan or a rule found it.
+    /// Replaces the node's replica of one group, or all its replicas. `with` names the target. If an operator chose
+    /// it (`isNamed`), rather than a plan or a rule, it may use the space that `disks.reserved` keeps free.
     case replace(node: String, group: GroupID?, with: String?, isNamed: Bool = true)
-    /// To a group that has fewer replicas than its tables ask for; `on`: the name of the node, `isNamed` likewise.
+    /// Adds a replica to an under-replicated group. `on` and `isNamed` are like `with` and `isNamed` of `replace`.
     case addReplica(GroupID, on: String?, isNamed: Bool = true)
-    /// A group that lost its majority for good goes on with what is left; `from`: the name of the node
-    /// whose replica counts.
+    /// Recovers a group that has permanently lost its majority. `from` names the node whose log is kept.
     case revive(GroupID, from: String?)
     /// The nodes may delete what a revived group went on without.
     case release(GroupID)
@@ -25,13 +24,13 @@ public enum OperationRequest: Hashable, Sendable {
     case backup
     /// Reads every object of the backup.
     case verifyBackup
-    /// Sees to it that everything that was acknowledged before is in the backup of the data.
+    /// Waits until every write that was acknowledged earlier is in the data backup.
     case backUpData
     /// Reads every object of that backup.
     case verifyData
-    /// Takes a table out of it.
+    /// Restores a table from the data backup.
     case restoreTable(RestoreRequest)
-    /// Compares what it has of a table with the live one; nil: the one that was tried longest ago.
+    /// Compares a table's backup with the live table. Without a name, it is the table that was tried longest ago.
     case drill(table: String?)
     /// The two tables exchange their names.
     case swapTables(String, String)

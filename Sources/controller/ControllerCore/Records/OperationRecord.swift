@@ -9,7 +9,7 @@ public struct OperationID: IntegerIdentity {
     public init(rawValue: UInt32) { self.rawValue = rawValue }
 }
 
-/// The last entry of a log. Whoever has a log that ends there, or higher, has all that was acknowledged up to there.
+/// The last entry of a log. A log that ends there or later has every write that was acknowledged up to it.
 public struct LogEnd: Hashable, Comparable, Sendable {
     public var term: Term
     public var index: LogIndex
@@ -34,8 +34,8 @@ public struct LogEnd: Hashable, Comparable, Sendable {
     }
 }
 
-/// Something that takes several steps, each stored before it is acted on, so that the next controller
-/// goes on where the last one ended.
+/// The durable state of an operation. Each step is stored before it runs, so that the next controller can
+/// resume it. `makeMachine` creates the `OperationMachine` that runs the stored step.
 public struct OperationRecord: Hashable, Sendable {
     /// Raw values are in the store.
     public enum Kind: UInt8, CaseIterable, Sendable {
@@ -154,10 +154,10 @@ public struct OperationRecord: Hashable, Sendable {
     public var parent: OperationID
     /// `.none` for operations on a node.
     public var group: GroupID
-    /// What gives its place; nothing for an added replica. Operations on a node have only its node; a
-    /// transfer the leader.
+    /// The replica that is replaced, or `.nowhere` in an addition. An operation on a node sets only the node,
+    /// and a transfer names the current leader.
     public var old: Placement
-    /// What takes it; node `.none` when the controller chooses. For a transfer: the next leader.
+    /// The replica that replaces it, or in a transfer the next leader. The node is `.none` if the controller chooses.
     public var new: Placement
     /// The node of `new` was a spare before it took over from the node of `old`. Cleared in a finished
     /// repair once an operator has decided whether the node of `old` is a spare.
@@ -170,7 +170,7 @@ public struct OperationRecord: Hashable, Sendable {
     /// It goes no further until an operator resumes it: an operator holds it, or replicas were found
     /// to differ.
     public var isPaused: Bool
-    /// Of operations on shards.
+    /// This is set in splits, moves and merges.
     public var work: ShardWork?
     /// How it ended, or what the newest step rests on.
     public var outcome: String
@@ -178,16 +178,16 @@ public struct OperationRecord: Hashable, Sendable {
     public var startedAt: UInt64
     public var changedAt: UInt64
     public var endedAt: UInt64
-    /// Of a revival: the log with which the group goes on.
+    /// In an unsafe quorum recovery, this is the end of the log with which the group continues.
     var end: LogEnd?
-    /// Of `restoreTable` and `drill`.
+    /// This is set in `restoreTable` and `drill`.
     public internal(set) var restore: RestoreRecord?
-    /// Of `swapTables`.
+    /// This is set in `swapTables`.
     public internal(set) var swap: SwapRecord?
-    /// Of `verifyTables`.
+    /// This is set in `verifyTables`.
     public internal(set) var verification: VerificationRecord?
 
-    /// What operations have as origin and reason that an operator asked for.
+    /// The origin and reason of an operation that an operator requested.
     static let operatorOrigin = "operator"
     static let operatorReason = "asked for by the operator"
 
@@ -292,10 +292,10 @@ public struct RetiredReplica: Hashable, Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var node: NodeID
-    /// For the log of the node.
+    /// The node writes this to its log.
     public var reason: String
-    /// Of one that was lost when its group was revived, or has returned from a copy: the log with which the group went
-    /// on. What it has beyond that may be nowhere else, so it stays until an operator lets go of it.
+    /// The end of the log with which the group continued, if the replica was lost in a quorum recovery or has returned
+    /// from a disk copy. Entries beyond it may exist nowhere else, so such a replica stays until an operator releases it.
     var end: LogEnd?
 
     func encode(into writer: inout ByteWriter) {

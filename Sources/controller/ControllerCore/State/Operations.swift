@@ -1,41 +1,37 @@
-// Operations: those under way and the last that ended, and who works on what.
-
 import KVBase
 import ShardCore
 
-/// An operation as the active controller drives it.
+/// An operation's record, and the runner's state for it that is common to all kinds. Only the record is durable.
 public struct OperationStatus: Sendable {
     public fileprivate(set) var record: OperationRecord
-    /// A newer record is on its way to the store: nothing is done before it is there.
+    /// Whether a newer record is on its way to the store. No step runs until it is durable.
     fileprivate(set) var isStoring = true
-    /// Some record of it is in the store.
+    /// Whether any record of the operation is durable yet.
     fileprivate(set) var isStored = false
-    /// The step of that newer record.
+    /// The step and the new replica of the record that is being stored.
     fileprivate var storing = OperationRecord.Step.forming
-    /// Its new replica.
     fileprivate var storingNew: Placement?
-    /// The newest command; 0 for none.
+    /// The step's newest command, or 0 if none is in flight.
     var command: UInt64 = 0
     /// A command of this step may have been sent, by this controller or one before it.
     var mayHaveSent = true
     var sendAgainAt: Instant = .origin
-    /// The command of this step was answered with success.
+    /// Whether the step's command has succeeded.
     var isConfirmed = false
-    /// Why the newest command was refused, or what is waited for.
+    /// Why the newest command was refused, or what the operation is waiting for.
     public internal(set) var note = ""
-    /// The furthest point reached in this step, and when that was. Of a copy: bytes, as the leader
-    /// that copies now counts them.
+    /// The furthest point reached in this step, and when that was. In a copy it is in bytes, as the
+    /// current leader counts them.
     public internal(set) var reached: UInt64 = 0
     public internal(set) var reachedAt: Instant
-    /// Of the step's copy, if it makes one.
+    /// The progress of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
-    /// Outlasts the step: the durations of later steps follow from it.
+    /// This outlasts the step, because the durations of later steps are estimated from it.
     fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
-    /// Who waits until the record is stored.
+    /// The requests that are answered once the record is stored.
     var requests: [RequestID] = []
-    /// Cancellations that wait until nothing is on its way to the store.
+    /// Requests to cancel, pause or resume wait here until no record is being stored.
     var cancellations: [RequestID] = []
-    /// Wishes to pause (true) or resume, likewise.
     var pauses: [(request: RequestID, isPaused: Bool)] = []
     /// The shard commands whose success counts, the newest last. They are repetitions of one command.
     var shardCommands: [UInt64] = []
@@ -56,8 +52,8 @@ public struct OperationStatus: Sendable {
         }
     }
 
-    /// Where it brings or brought a replica; nil if it has given up. A record that is being stored counts already:
-    /// the parts of one operation end, or choose another node, in the same step.
+    /// The new replica, or nil if the operation has given up. A record that is being stored counts already,
+    /// because several parts of one operation may end, or choose another node, in the same event.
     var destination: Placement? {
         latestStep == .cancelled || latestStep == .failed ? nil : storingNew ?? record.new
     }
@@ -70,24 +66,24 @@ public struct OperationStatus: Sendable {
     }
 }
 
+/// The open operations and the last finished ones. It answers which operation works on what.
 struct Operations: RecordOwner, Sendable {
-    /// That ended and are kept for operators.
+    /// This many finished operations are kept for operators.
     private static let finishedMax = 200
-    /// In milliseconds. A site restore has an operation per table, by which kvctl awaits and resumes it.
+    /// This is in milliseconds. A site restore has an operation per table, by which kvctl awaits and resumes it.
     private static let siteRestoreMemory: UInt64 = 7 * 86_400_000
 
-    /// Those included that were never stored yet.
+    /// This includes operations whose first record is not durable yet.
     private(set) var records = SortedRecords<OperationID, OperationStatus>()
-    /// Those of `records` that have not ended, in order. Heartbeats ask about each group and shard that they tell of, and
-    /// must not pay for the history each time.
+    /// The IDs of the open operations, in order. Every group and shard in a heartbeat is looked up here, so
+    /// the lookup must not walk the history.
     private var openIDs: [OperationID] = []
-    /// The next id.
+    /// The ID of the next operation.
     private(set) var next: UInt32
-    /// Want a look in this step.
+    /// These operations run again before the controller's current event ends.
     private var woken: [OperationID] = []
     private(set) var rates = CopyRates()
 
-    /// As the store has them.
     init(_ operations: [OperationRecord], next: UInt32, now: Instant) {
         self.next = next
         for record in operations {
@@ -105,14 +101,14 @@ struct Operations: RecordOwner, Sendable {
         openIDs.insert(record.id, at: openIDs.firstIndex { $0 > record.id } ?? openIDs.count)
     }
 
-    // MARK: Who works on what; those that are only proposed do not count
+    // MARK: Lookups. Except in `open`, proposals do not count.
 
     var open: [OperationStatus] { openIDs.compactMap { records[$0] } }
 
-    /// On shards.
+    /// The running splits, moves and merges.
     var onShards: [OperationStatus] { open.filter { $0.record.work != nil && !$0.isProposed } }
 
-    /// The operation on the members or the leader of a group, if any. Those on its shards go on beside it.
+    /// The operation on the members or the leader of a group, if any. Operations on its shards may run beside it.
     func working(on group: GroupID) -> OperationStatus? {
         latest { $0.group == group && $0.work == nil }
     }
@@ -157,7 +153,7 @@ struct Operations: RecordOwner, Sendable {
         open.first { $0.empties(node) }
     }
 
-    // MARK: What holds one back
+    // MARK: Parts of other operations
 
     /// Whether the operation, or the one that it is part of, is paused.
     func isHeldBack(_ record: OperationRecord) -> Bool {
@@ -228,7 +224,7 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func takeID() -> OperationID { IDAllocators.take(&next) }
 
-    /// A new operation, on its way to the store.
+    /// Adds an operation whose first record is on its way to the store.
     mutating func begin(_ record: OperationRecord, for request: RequestID?, now: Instant) {
         var status = OperationStatus(record: record, reachedAt: now)
         status.mayHaveSent = false
@@ -238,7 +234,7 @@ struct Operations: RecordOwner, Sendable {
         index(record)
     }
 
-    /// A newer record is on its way to the store. Returns the commands of which the outcomes count no more.
+    /// Notes that a newer record is being stored. Returns the commands whose outcomes no longer count.
     mutating func store(_ record: OperationRecord) -> [UInt64] {
         var ended: [UInt64] = []
         update(record.id) { status in
@@ -247,9 +243,7 @@ struct Operations: RecordOwner, Sendable {
             status.storingNew = record.new
             // The outcome of a command of the same step still counts.
             if status.record.step != record.step {
-                ended = [status.command] + status.shardCommands
-                ended += status.pendingCommands.removeAll()
-                ended += status.machine?.commands ?? []
+                ended = [status.command] + status.shardCommands + status.pendingCommands.removeAll()
             }
         }
         return ended
@@ -275,7 +269,7 @@ struct Operations: RecordOwner, Sendable {
         return surplus
     }
 
-    /// The newer record is stored. Returns who waits for that.
+    /// Adopts a record that is now durable, and returns the requests that waited for it.
     mutating func stored(_ record: OperationRecord, now: Instant) -> [RequestID] {
         var requests: [RequestID] = []
         update(record.id) { status in
@@ -305,7 +299,6 @@ struct Operations: RecordOwner, Sendable {
 
     // MARK: Driving
 
-    /// Changes what is known of its present step.
     mutating func update(_ id: OperationID, _ body: (inout OperationStatus) -> Void) {
         records.update(id, body)
     }
@@ -350,7 +343,7 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func note(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
-    /// What held it up until now does not count against it.
+    /// Restarts the step's timeout, because the operation could not have made progress until now.
     mutating func rest(_ id: OperationID, now: Instant) {
         update(id) { status in
             status.reachedAt = now
@@ -364,7 +357,7 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func forgetRates() { rates = CopyRates() }
 
-    /// Something of its copy has arrived.
+    /// Updates the progress of the operation's copy, and the cluster's rate for that kind of copy.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
             status.copied.restoringShards = status.restoreProgress?.copyingCount ?? 0
@@ -381,7 +374,7 @@ struct Operations: RecordOwner, Sendable {
         }
     }
 
-    /// It is looked at before this step ends.
+    /// Makes the operation run again before the controller's current event ends.
     mutating func wake(_ id: OperationID) { woken.append(id) }
 
     mutating func takeWoken() -> [OperationID] {

@@ -1,20 +1,18 @@
-// Pending deletions: replaced replicas, and the data of shards that moved to another group.
-
 import KVBase
 import ShardCore
 
+/// The data that is still to be deleted: retired replicas, and former copies of shards that have moved.
 public struct PendingDeletions: Sendable {
-    /// Deleted when their nodes answer.
+    /// `RetiredReplicaSweep` deletes these once their nodes respond.
     public private(set) var retired = SortedRecords<ReplicaID, RetiredReplica>()
-    /// Where the logs of retired replicas end, as heard last.
+    /// Where the logs of retired replicas end, as last reported.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
-    /// By the operation that moved the shard.
+    /// The key is the operation that moved the shard.
     public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
-    /// The next look at either.
+    /// When each of the two sweeps is next due.
     var retiredLookAt: Instant = .origin
     var formerLookAt: Instant = .origin
 
-    /// As the store has them.
     init(_ retired: [RetiredReplica], _ former: [FormerShard]) {
         for replica in retired { keep(replica) }
         for shard in former { keep(shard) }
@@ -26,7 +24,7 @@ public struct PendingDeletions: Sendable {
 
     mutating func keep(_ replica: RetiredReplica) { retired.set(replica, for: replica.replica) }
 
-    /// It is deleted, or nobody will.
+    /// Forgets a replica that was deleted, or whose node was removed.
     @discardableResult
     mutating func remove(_ replica: ReplicaID) -> RetiredReplica? {
         ends.remove(replica)

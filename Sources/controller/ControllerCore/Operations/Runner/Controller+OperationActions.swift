@@ -7,8 +7,7 @@ extension Controller {
     /// Carries out actions in order. `request` is answered once the operation that they begin is stored.
     mutating func perform(
         _ actions: [OperationAction], of id: OperationID = .none, request: RequestID? = nil,
-        now: Instant,
-        into effects: inout ControllerEffects
+        now: Instant, into effects: inout ControllerEffects
     ) {
         for action in actions {
             switch action {
@@ -18,7 +17,6 @@ extension Controller {
             case .sendToNode(let command, let node): send(id, to: node, command, now: now)
             case .command(let command, let node, let target):
                 _ = outbox.command(node, command, target)
-            case .forget(let command): outbox.forget(command)
             case .wait(let time): operations.update(id) { $0.sendAgainAt = time }
             case .effect(let effect): effects.append(effect)
             case .checkHandover(let shard, let epoch, let source, let target, let node):
@@ -44,7 +42,10 @@ extension Controller {
             case .startReplacement(let plan, let origin, let reason):
                 start(plan, origin: origin, reason: reason, parent: id, now: now, into: &effects)
             case .store(let change): save(change, now: now, into: &effects)
-            case .advance(let change): advance(change, now: now, into: &effects)
+            case .advance(let change):
+                let record = change.record
+                effects.append(.decided("operation \(record.id) continues: \(record.step.words)"))
+                save(change, now: now, into: &effects)
             case .finish(let change, let step, let outcome, let event):
                 finish(change, as: step, outcome, event: event, now: now, into: &effects)
             case .allocate(let counters): ids = counters
@@ -54,8 +55,7 @@ extension Controller {
             case .log(let text, let event, let nodes, let group, let shard):
                 decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,
-                    now: now,
-                    into: &effects)
+                    now: now, into: &effects)
             case .note(let text): operations.note(text, of: id)
             case .measure(let measurement): record(measurement, of: id, now: now)
             case .request(let command, let node, let subject):

@@ -1,11 +1,10 @@
-// The steps of operations: each is stored before it is acted on, and what it changes takes effect once it
-// is durable.
+// Stores the changes of operations. A step is stored before it runs, and a change takes effect once it is durable.
 
 import KVBase
 import ShardCore
 
 extension Controller {
-    /// Stores a new operation and takes it up once it is there.
+    /// Gives a new operation its ID and stores it. Its first step runs once it is durable.
     mutating func begin(
         _ change: OperationChange, request: RequestID?, _ decision: String, now: Instant,
         into effects: inout ControllerEffects
@@ -69,7 +68,7 @@ extension Controller {
         store(transaction, then: .operation(change), into: &effects)
     }
 
-    /// Ends an operation. `event`: what it changed, if that has a type of its own.
+    /// Ends an operation. If `event` is nil, the event log gets a generic one.
     mutating func finish(
         _ change: OperationChange, as step: OperationRecord.Step, _ outcome: String,
         event: ClusterEvent? = nil, now: Instant, into effects: inout ControllerEffects
@@ -89,26 +88,7 @@ extension Controller {
         save(change, now: now, into: &effects)
     }
 
-    /// Goes on to the next step. `outcome`: what this one brought, if that is worth telling.
-    mutating func advance(
-        _ record: OperationRecord, to step: OperationRecord.Step, _ outcome: String = "",
-        now: Instant, into effects: inout ControllerEffects
-    ) {
-        var record = record
-        record.step = step
-        if !outcome.isEmpty { record.outcome = outcome }
-        advance(OperationChange(record: record), now: now, into: &effects)
-    }
-
-    /// Stores a change whose record is at the next step.
-    mutating func advance(
-        _ change: OperationChange, now: Instant, into effects: inout ControllerEffects
-    ) {
-        let record = change.record
-        effects.append(.decided("operation \(record.id) continues: \(record.step.words)"))
-        save(change, now: now, into: &effects)
-    }
-
+    /// Applies a change that is now durable, answers the requests that waited for it, and runs the next step.
     mutating func operationStored(
         _ change: OperationChange, now: Instant, into effects: inout ControllerEffects
     ) {
