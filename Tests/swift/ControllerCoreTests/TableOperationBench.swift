@@ -5,7 +5,7 @@ import ShardCore
 
 @testable import ControllerCore
 
-/// Group 1 has replicas on the nodes 1 to 3. Table N is named `tN`, and its only shard N is in that group.
+/// Group 1 has replicas on the nodes 1 to 3, and node 1 leads it. Table N is named `tN`, and its only shard N is in that group.
 struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecoveryCluster,
     ReconciliationCluster, BackupCluster, RebalanceCluster
 {
@@ -28,7 +28,6 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
     var tables: Tables
     var shards: Shards
     var operations = Operations([], next: 6, now: .origin)
-    var isRecoveringQuorum = false
     var comparison = DigestComparison.waits("no digest received yet")
     var backedUpLogs: [BackedUpLog] = []
     var backedUpIndex = LogIndex.none
@@ -59,17 +58,21 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
                 id: placement.node, name: "n\(placement.node)", rpcAddress: "host:1",
                 adminAddress: "host:2", zone: "", isSpare: false, diskCount: 1)
             nodes.add(node, now: .origin)
+            let admission = Admission(
+                connection: ConnectionID(UInt64(node.id.rawValue)), incarnation: 1, version: "",
+                levels: .first, record: node, isNew: false)
+            nodes.connect(admission, now: .origin)
         }
         let group = Group(id: Self.group, engine: .lsm, placements: placements, state: .active)
         groups.insert(GroupRecord(group: group), on: &nodes)
+        groups.lead(Self.group, from: NodeID(1), on: &nodes)
+        groups.update(Self.group) { $0.isServing = true }
     }
 
+    var runtime: RuntimeSettings { RuntimeSettings(settings) }
+
+    func serves(_ group: GroupStatus) -> Bool { group.isServing }
     func wallClock(_ now: Instant) -> UInt64 { 1_000 }
-    func name(_ node: NodeID) -> String { "n\(node)" }
-    func keyText(_ key: Bytes, of table: TableID) -> String { "" }
-    func serving(_ group: GroupID) -> NodeID? { NodeID(1) }
-    func leaderApplied(of group: GroupID) -> LogIndex { LogIndex(40) }
-    func digestPatience(for shard: Shard) -> Nanoseconds { .seconds(3) }
     func restoreReplicas(of shard: Shard, _ table: Table) -> QuorumRestoreReplicas? { nil }
     func pagesAwaitingBackup(in groups: Set<GroupID>) -> UInt64 { 0 }
     func nameClaims(for tables: [Table]) -> [NameClaim] { [] }
@@ -77,11 +80,6 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
     func backupUploader(of group: GroupID) -> NodeID? { nil }
     func requestRate(of group: GroupID) -> UInt64 { 0 }
     func obstacleToRebalance() -> String? { nil }
-
-    func find(node name: String) throws(DatabaseError) -> NodeStatus {
-        guard let node = nodes.named(name) else { throw DatabaseError(.refused, "no such node") }
-        return node
-    }
 
     func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison {
         comparison

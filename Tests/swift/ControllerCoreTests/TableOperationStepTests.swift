@@ -113,13 +113,10 @@ import Testing
         operation.record.group = group
         let waiting = QuorumRecovery().advance(operation, in: cluster, now: now)
         guard case .note("n1 may come back") = waiting.first else {
-            Issue.record("silent nodes are not known to be lost: \(waiting)")
+            Issue.record("nodes without a report are not known to be lost: \(waiting)")
             return
         }
-        var nodes = cluster.nodes
-        cluster.groups.lead(group, from: NodeID(1), on: &nodes)
         cluster.groups.update(group) {
-            $0.isServing = true
             $0.reports[0] = ReplicaReport(
                 group: group, replica: ReplicaID(1), role: .leader, state: .active, term: Term(9),
                 lastTerm: Term(9), lastIndex: LogIndex(7), commit: LogIndex(7),

@@ -150,8 +150,6 @@ enum OperationAction {
     case beginRebalanceStep(RebalanceStep)
     /// Makes a running reconciliation check a group that was just recovered.
     case extendReconciliation(OperationID, to: GroupID)
-    /// Continues the recovery of a group of quorum tables.
-    case recoverOwners(of: GroupID)
 
     static func noLeader(of group: GroupID) -> OperationAction {
         .note("group \(group) has no serving leader")

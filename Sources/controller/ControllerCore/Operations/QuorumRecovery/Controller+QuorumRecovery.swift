@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-extension Controller {
+extension Controller: QuorumRecoveryCluster {
     /// Plans an unsafe quorum recovery of a group, or reports why it is refused.
     public func planQuorumRecovery(
         of id: GroupID, from wanted: String?, now: Instant
@@ -22,7 +22,7 @@ extension Controller {
             return begin(new, request: request, now: now, into: &effects)
         }
         let plan = try planQuorumRecovery(of: id, from: wanted, now: now)
-        let end = plan.replicas.first { $0.place == plan.chosen }?.end
+        let new = QuorumRecovery.start(plan, in: self)
         // Operations on the members would wait for a majority that never comes.
         for status in operations.open where status.record.group == id && status.record.work == nil {
             guard !status.isStoring else {
@@ -32,7 +32,7 @@ extension Controller {
             let reason = "group \(id) is being recovered from quorum loss"
             if status.record.kind.bringsReplica, !status.isProposed {
                 let actions = ReplacementChanges(status.record).end(
-                    as: .failed, reason, keptBeyond: end, in: self)
+                    as: .failed, reason, keptBeyond: new.change.record.end, in: self)
                 perform(actions, of: status.record.id, now: now, into: &effects)
             } else {
                 finish(
@@ -42,16 +42,7 @@ extension Controller {
         }
         try giveUpRestores(in: id, now: now, into: &effects)
         forgetConfirmations(of: id)
-        let lost = plan.replicas.filter { !$0.isLeft && $0.place != plan.chosen }.map {
-            name($0.place.node)
-        }
-        var record = OperationRecord(kind: .revive, step: .moving, group: id, new: plan.chosen)
-        record.end = end
-        begin(
-            OperationChange(record: record), request: request,
-            "recovers group \(id) from its replica on \(name(plan.chosen.node)), entry "
-                + "\(plan.lastIndex), without \(lost.joined(separator: ", "))", now: now,
-            into: &effects)
+        begin(new, request: request, now: now, into: &effects)
     }
 
     /// The group may lose what it has confirmed, so operations repeat their steps as under a new controller.

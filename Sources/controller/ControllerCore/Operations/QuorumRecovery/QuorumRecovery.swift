@@ -1,6 +1,12 @@
 import KVBase
 import ShardCore
 
+/// What an unsafe quorum recovery can read of the cluster.
+protocol QuorumRecoveryCluster: OwnerRecoveryCluster {
+    /// Returns the live nodes whose replicas of the group do not stand for election.
+    func lackingNodes(of group: GroupStatus) -> [NodeID]
+}
+
 /// Unsafe quorum recovery: on an operator's request, a group that permanently lost its majority continues with the
 /// surviving replicas (docs/internals/repair.md). Writes that only the lost replicas held are lost.
 ///
@@ -10,13 +16,27 @@ struct QuorumRecovery: OperationMachine {
     /// This exceeds every term that the lost replicas can have reached unnoticed.
     private static let termJump: UInt64 = 1_000
 
+    static func start(_ plan: QuorumRecoveryPlan, in cluster: some ClusterState) -> NewOperation {
+        var record = OperationRecord(
+            kind: .revive, step: .moving, group: plan.group, new: plan.chosen)
+        record.end = plan.replicas.first { $0.place == plan.chosen }?.end
+        let lost = plan.replicas.filter { !$0.isLeft && $0.place != plan.chosen }.map(\.place)
+        return NewOperation(
+            change: OperationChange(record: record),
+            description:
+                "recovers group \(plan.group) from its replica on \(cluster.name(plan.chosen.node)), entry "
+                + "\(plan.lastIndex), without \(cluster.names(of: lost))")
+    }
+
     func advance(
         _ operation: OperationSnapshot, in cluster: some QuorumRecoveryCluster, now: Instant
     ) -> [OperationAction] {
         guard let group = cluster.groups[operation.record.group], !group.isStoring else {
             return []
         }
-        guard group.record.isLed else { return [.recoverOwners(of: group.record.id)] }
+        guard group.record.isLed else {
+            return OwnerRecovery.advance(operation.record, group, in: cluster)
+        }
         let survivors = SurvivingReplicas(of: group, in: cluster)
         guard group.hasLeader, group.isServing,
             let index = group.placementIndex(node: group.leader.node),

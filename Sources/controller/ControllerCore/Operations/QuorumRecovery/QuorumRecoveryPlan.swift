@@ -80,7 +80,7 @@ extension QuorumRecoveryPlan {
         let usable = left + replicas.filter { $0.isLacking && $0.lastIndex != LogIndex.none }
         var chosen = usable.max(by: Replica.isShorter)
         if let wanted {
-            let node = try cluster.find(node: wanted).record.id
+            let node = try cluster.nodes.find(wanted).record.id
             chosen = usable.first { $0.place.node == node }
         }
         guard let chosen else {

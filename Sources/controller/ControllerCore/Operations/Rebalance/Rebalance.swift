@@ -2,9 +2,7 @@ import KVBase
 import ShardCore
 
 /// What a rebalance can read of the cluster.
-protocol RebalanceCluster {
-    var settings: ControllerSettings { get }
-    var operations: Operations { get }
+protocol RebalanceCluster: ClusterState {
     var balance: ClusterBalance { get }
     /// When this controller became active.
     var actingSince: Instant { get }

@@ -2,25 +2,16 @@ import KVBase
 import ShardCore
 
 /// What a reconciliation can read of the cluster.
-protocol ReconciliationCluster {
-    var settings: ControllerSettings { get }
-    var level: FormatVersion { get }
+protocol ReconciliationCluster: ClusterState {
     var ids: IDAllocators { get }
     /// When the metadata was last restored, in milliseconds since 1970; 0 for never.
     var restoredAt: UInt64 { get }
-    var groups: Groups { get }
-    var tables: Tables { get }
-    var shards: Shards { get }
-    var operations: Operations { get }
     var leftovers: PendingDeletions { get }
 
-    /// Returns the group's leader if it is live and serving.
-    func serving(_ group: GroupID) -> NodeID?
     /// Returns the live node that uploads the group's data backup.
     func backupUploader(of group: GroupID) -> NodeID?
     /// Returns the commands that claim the names of these tables, for those whose group in `_keys` is serving.
     func nameClaims(for tables: [Table]) -> [NameClaim]
-    func keyText(_ key: Bytes, of table: TableID) -> String
 }
 
 extension Controller: ReconciliationCluster {

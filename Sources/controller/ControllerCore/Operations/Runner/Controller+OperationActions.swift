@@ -86,13 +86,6 @@ extension Controller {
                     machine.extend(to: group, nextTable: TableID(cluster.ids.table))
                     return []
                 }
-            case .recoverOwners(let group):
-                guard let record = operations[id]?.record, let group = groups[group] else {
-                    continue
-                }
-                perform(
-                    OwnerRecovery.advance(record, group, in: self), of: id, now: now, into: &effects
-                )
             }
         }
     }

@@ -2,29 +2,16 @@ import KVBase
 import ShardCore
 
 /// What a table restore or a drill can read of the cluster.
-protocol TableRestoreCluster {
-    var settings: ControllerSettings { get }
-    var level: FormatVersion { get }
+protocol TableRestoreCluster: QuorumGroupState {
     var ids: IDAllocators { get }
-    var tables: Tables { get }
-    var shards: Shards { get }
-    var owners: Owners { get }
-    var operations: Operations { get }
     var restoreSources: RestoreSources { get }
 
-    /// Returns the group's leader if it is live and serving.
-    func serving(_ group: GroupID) -> NodeID?
-    /// Returns the last applied index that the group's leader reported.
-    func leaderApplied(of group: GroupID) -> LogIndex
     /// Compares the digests that the group's replicas computed above a log index.
     func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison
-    /// Returns how long to wait for the digests of the first request.
-    func digestPatience(for shard: Shard) -> Nanoseconds
     /// Returns nil unless the shard belongs to a quorum table and its group exists.
     func restoreReplicas(of shard: Shard, _ table: Table) -> QuorumRestoreReplicas?
     /// Returns how many pages of these groups the data backup still lacks.
     func pagesAwaitingBackup(in groups: Set<GroupID>) -> UInt64
-    func keyText(_ key: Bytes, of table: TableID) -> String
 }
 
 /// The replicas that can take part in restoring a shard of a quorum table.

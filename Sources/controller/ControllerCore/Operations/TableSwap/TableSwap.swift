@@ -64,7 +64,7 @@ struct TableSwap: OperationMachine {
         let obstacle = obstacle(in: cluster)
         let actions = sendDueCommands(in: cluster, now: now) + [.note(obstacle ?? "")]
         switch (step, obstacle) {
-        case (.fenceTables, _) where cluster.isRecoveringQuorum:
+        case (.fenceTables, _) where cluster.operations.quorumRecovery != nil:
             return actions + abort(record, "an unsafe quorum recovery began")
         case (.fenceTables, let obstacle?) where now - operation.progressedAt >= Self.timeout:
             return actions + abort(record, obstacle)
@@ -161,7 +161,8 @@ struct TableSwap: OperationMachine {
             switch subject {
             case .epoch(let table, let group) where tables.isActive(table):
                 // A recovered group may hold outdated shards, which only their epochs reveal.
-                guard !cluster.isRecoveringQuorum, let leader = cluster.serving(group) else {
+                guard cluster.operations.quorumRecovery == nil, let leader = cluster.serving(group)
+                else {
                     continue
                 }
                 let raise = NodeCommand.Action.shard(group, .raiseEpoch(table, to: swap.epoch))

@@ -2,28 +2,17 @@ import KVBase
 import ShardCore
 
 /// What a table swap can read of the cluster.
-protocol TableSwapCluster {
-    var settings: ControllerSettings { get }
-    var tables: Tables { get }
-    var shards: Shards { get }
-    var groups: Groups { get }
-    var owners: Owners { get }
-    /// Whether an unsafe quorum recovery, or the reconciliation after it, is in progress.
-    var isRecoveringQuorum: Bool { get }
+protocol TableSwapCluster: QuorumGroupState {
     /// Whether a change of a reconciliation is on its way to the metadata store.
     var isStoringReconciliation: Bool { get }
 
     /// Returns milliseconds since 1970, or 0 if the time is unknown.
     func wallClock(_ now: Instant) -> UInt64
-    /// Returns the group's leader if it is live and serving.
-    func serving(_ group: GroupID) -> NodeID?
     /// Returns the commands that claim the names of these tables, for those whose group in `_keys` is serving.
     func nameClaims(for tables: [Table]) -> [NameClaim]
 }
 
 extension Controller: TableSwapCluster {
-    var isRecoveringQuorum: Bool { operations.quorumRecovery != nil }
-
     var isStoringReconciliation: Bool { outbox.isStoring { $0.kind == .reconcile } }
 }
 
