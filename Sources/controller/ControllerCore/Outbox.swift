@@ -63,15 +63,9 @@ struct Outbox: Sendable {
         case name(TableID, TableID)
         case operation(OperationID)
         case handoverCheck(OperationID)
-        /// A shard of a table that the operation restores.
-        case restored(OperationID, ShardID)
+        /// The outcome goes to `OperationMachine.commandEnded`.
+        case subject(PendingCommands.Subject, of: OperationID)
         case source(RestoreSources.Target)
-        /// The watermark that a data backup waits for.
-        case marked(OperationID, GroupID)
-        /// A query of the group's shards, or a command that repairs them.
-        case reconciled(OperationID, GroupID)
-        /// A table name whose claim may have been lost in a quorum recovery.
-        case reclaimed(OperationID, TableID)
         case flush
         case hold
         case removal(ReplicaID)

@@ -86,6 +86,15 @@ public struct OperationRecord: Hashable, Sendable {
         /// Whether it brings one new replica into a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
 
+        var canPause: Bool {
+            switch self {
+            case .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive, .reconcile,
+                .swapTables:
+                false
+            default: true
+            }
+        }
+
         /// Whether it works on a hidden table.
         var restoresTable: Bool { self == .restoreTable || self == .drill }
     }
@@ -172,11 +181,11 @@ public struct OperationRecord: Hashable, Sendable {
     public var endedAt: UInt64
     /// For a quorum recovery, the end of the log from which the group continues.
     var end: LogEnd?
-    /// Set only for `restoreTable` and `drill`.
-    public internal(set) var restore: TableRestore?
-    /// Set only for `swapTables`.
-    public internal(set) var swap: TableSwap?
-    /// Set only for `verifyTables`.
+    /// This is set in `restoreTable` and `drill`.
+    public internal(set) var restore: RestoreRecord?
+    /// This is set in `swapTables`.
+    public internal(set) var swap: SwapRecord?
+    /// This is set in `verifyTables`.
     public internal(set) var verification: VerificationRecord?
 
     /// The origin and reason of operations that an operator requested.
@@ -184,9 +193,10 @@ public struct OperationRecord: Hashable, Sendable {
     static let operatorReason = "asked for by the operator"
 
     init(
-        id: OperationID, kind: Kind, step: Step, origin: String = operatorOrigin,
+        id: OperationID = .none, kind: Kind, step: Step, origin: String = operatorOrigin,
         reason: String = operatorReason,
-        parent: OperationID = .none, group: GroupID, old: Placement, new: Placement,
+        parent: OperationID = .none, group: GroupID = .none, old: Placement = .nowhere,
+        new: Placement = .nowhere,
         wasSpare: Bool = false, work: ShardWork? = nil
     ) {
         self.id = id
@@ -267,9 +277,9 @@ public struct OperationRecord: Hashable, Sendable {
             let method = try MoveMethod(from: &reader)
             work?.method = method
         } else if kind.restoresTable {
-            restore = try TableRestore(from: &reader)
+            restore = try RestoreRecord(from: &reader)
         } else if kind == .swapTables {
-            swap = try TableSwap(from: &reader)
+            swap = try SwapRecord(from: &reader)
         } else if kind == .verifyTables {
             verification = try VerificationRecord(from: &reader)
         } else {

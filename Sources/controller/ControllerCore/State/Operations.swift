@@ -1,5 +1,3 @@
-// The running and recently finished operations, and what each works on.
-
 import KVBase
 import ShardCore
 
@@ -12,16 +10,15 @@ public struct OperationStatus: Sendable {
     fileprivate(set) var isStored = false
     /// The step in the record that is being stored.
     fileprivate var storing = OperationRecord.Step.forming
-    /// The new replica in the record that is being stored.
     fileprivate var storingNew: Placement?
     /// The id of the latest command, or 0.
     var command: UInt64 = 0
     /// A command of this step may have been sent, by this controller or one before it.
     var mayHaveSent = true
     var sendAgainAt: Instant = .origin
-    /// The command of this step was answered with success.
+    /// Whether the step's command has succeeded.
     var isConfirmed = false
-    /// Why the newest command was refused, or what is waited for.
+    /// Why the newest command was refused, or what the operation is waiting for.
     public internal(set) var note = ""
     /// The furthest progress in this step, and its time. For a copy it is in bytes, as counted by
     /// the current leader.
@@ -31,36 +28,18 @@ public struct OperationStatus: Sendable {
     public fileprivate(set) var copied = CopyProgress()
     /// Kept beyond the step, because the durations of later steps are estimated from it.
     fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
-    var newReplica = NewReplicaWatch()
-    /// When the new replica is next told its sources.
-    var nameSourcesAt = Instant.origin
-    /// The requests that wait until the record is stored.
+    /// The requests that are answered once the record is stored.
     var requests: [RequestID] = []
     /// The cancellations that wait until no record is being stored.
     var cancellations: [RequestID] = []
-    /// The requests to pause (true) or resume that wait until no record is being stored.
     var pauses: [(request: RequestID, isPaused: Bool)] = []
     /// The shard commands whose success counts, the newest last. They are repetitions of one command.
     var shardCommands: [UInt64] = []
     /// When a paused operation next tells nodes to hold its copy.
     var holdAgainAt: Instant = .origin
-    /// Nil until a step of a shard move has started.
-    var move: ShardMove?
-    /// The progress of each shard of a table restore. Nil until the step has started.
-    var restore: RestoreProgress?
-    /// How far a data backup must reach in each group. Nil until the step has started.
-    var marks: SortedRecords<GroupID, GroupWatermark>?
-    /// The progress of a reconciliation. Nil until it has started.
-    var reconciliation: ReconciliationProgress?
-    /// The progress of a table swap. Nil until the step has stored its shards.
-    var swap: SwapProgress?
-    /// The progress of a table verification. Nil until it has started.
-    var verification: Verification?
-
-    public var verifiedPercent: Int { verification?.percent ?? 0 }
-
-    /// An aborted swap that only waits for a group must not prevent dropping the tables of a lost group.
-    var permitsDrop: Bool { swap != nil && record.step == .declining }
+    /// The state of the stored step. It is nil until that step first runs.
+    var machine: (any OperationMachine)?
+    fileprivate var pendingCommands = PendingCommands()
 
     /// The stored step, or the one that is being stored.
     var latestStep: OperationRecord.Step { isStoring ? storing : record.step }
@@ -87,6 +66,7 @@ public struct OperationStatus: Sendable {
     }
 }
 
+/// The open operations and the last finished ones. It answers which operation works on what.
 struct Operations: RecordOwner, Sendable {
     /// The number of finished operations that are kept for operators.
     private static let finishedMax = 200
@@ -99,6 +79,7 @@ struct Operations: RecordOwner, Sendable {
     /// The unfinished operations, in order. Every heartbeat looks up its groups and shards here,
     /// and must not pay for the history.
     private var openIDs: [OperationID] = []
+    /// The ID of the next operation.
     private(set) var next: UInt32
     /// The operations to advance before this step ends.
     private var woken: [OperationID] = []
@@ -121,7 +102,7 @@ struct Operations: RecordOwner, Sendable {
         openIDs.insert(record.id, at: openIDs.firstIndex { $0 > record.id } ?? openIDs.count)
     }
 
-    // MARK: Who works on what; those that are only proposed do not count
+    // MARK: Lookups. Except in `open`, proposals do not count.
 
     var open: [OperationStatus] { openIDs.compactMap { records[$0] } }
 
@@ -173,7 +154,7 @@ struct Operations: RecordOwner, Sendable {
         open.first { $0.empties(node) }
     }
 
-    // MARK: What holds one back
+    // MARK: Parts of other operations
 
     /// Whether the operation, or the one that it is part of, is paused.
     func isHeldBack(_ record: OperationRecord) -> Bool {
@@ -184,6 +165,60 @@ struct Operations: RecordOwner, Sendable {
     func losesParent(_ record: OperationRecord) -> Bool {
         !record.isCancelled && record.parent != .none
             && records[record.parent]?.record.isCancelled == true
+    }
+
+    // MARK: Requests of operators
+
+    func find(_ id: OperationID) throws(DatabaseError) -> OperationStatus {
+        guard let status = records[id] else {
+            throw DatabaseError(.refused, "there is no operation \(id); see: kvctl ops list")
+        }
+        return status
+    }
+
+    private func find(open id: OperationID) throws(DatabaseError) -> OperationStatus {
+        let status = try find(id)
+        guard !status.record.isFinished else {
+            throw DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
+        }
+        return status
+    }
+
+    /// Queues a cancellation. The runner takes it up once no record of the operation is being stored.
+    mutating func requestCancellation(of id: OperationID, by request: RequestID)
+        throws(DatabaseError)
+    {
+        guard try find(open: id).cancellations.count < 16 else {
+            throw DatabaseError(
+                .overloaded, "too many cancellations of operation \(id) are pending")
+        }
+        update(id) { $0.cancellations.append(request) }
+        wake(id)
+    }
+
+    /// Queues a request to pause or resume, in the same way.
+    mutating func requestPause(_ isPaused: Bool, of id: OperationID, by request: RequestID)
+        throws(DatabaseError)
+    {
+        let record = try find(open: id).record
+        if isPaused {
+            guard record.step != .proposed else {
+                throw DatabaseError(
+                    .refused,
+                    "operation \(id) is only proposed: start it with kvctl ops apply \(id), or "
+                        + "withdraw it with kvctl ops cancel \(id)")
+            }
+            guard record.kind.canPause else {
+                throw DatabaseError(
+                    .refused,
+                    "operation \(id) cannot be paused; stop it with: kvctl ops cancel \(id)")
+            }
+            guard !record.isCancelled else {
+                throw DatabaseError(.refused, "operation \(id) is being cancelled")
+            }
+        }
+        update(id) { $0.pauses.append((request, isPaused)) }
+        wake(id)
     }
 
     // MARK: Steps
@@ -209,9 +244,7 @@ struct Operations: RecordOwner, Sendable {
             status.storingNew = record.new
             // The outcome of a command of the same step still counts.
             if status.record.step != record.step {
-                ended =
-                    [status.command] + status.shardCommands + (status.restore?.commands ?? [])
-                ended += status.swap?.commands ?? []
+                ended = [status.command] + status.shardCommands + status.pendingCommands.removeAll()
             }
         }
         return ended
@@ -257,15 +290,9 @@ struct Operations: RecordOwner, Sendable {
             status.reached = 0
             status.reachedAt = now
             status.copied = CopyProgress(record.kind, began: now)
-            status.newReplica = NewReplicaWatch()
             status.shardCommands = []
             status.holdAgainAt = .origin
-            status.move = nil
-            status.restore = nil
-            status.marks = nil
-            status.reconciliation = nil
-            status.swap = nil
-            status.verification = nil
+            status.machine = status.machine?.successor(at: record.step)
         }
         index(record)
         return requests
@@ -275,6 +302,41 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func update(_ id: OperationID, _ body: (inout OperationStatus) -> Void) {
         records.update(id, body)
+    }
+
+    /// Changes the operation's machine, if it is running and of this type.
+    mutating func update<Machine: OperationMachine>(
+        _ id: OperationID, as type: Machine.Type, _ body: (inout Machine) -> Void
+    ) {
+        update(id) { status in
+            guard var machine = status.machine as? Machine else { return }
+            body(&machine)
+            status.machine = machine
+        }
+    }
+
+    /// Records a command about a subject. Returns an old attempt whose outcome no longer counts.
+    mutating func didSend(
+        _ command: UInt64, about subject: PendingCommands.Subject, of id: OperationID
+    ) -> UInt64? {
+        var expired: UInt64?
+        update(id) { expired = $0.pendingCommands.add(command, about: subject) }
+        return expired
+    }
+
+    mutating func removeCommands(about subject: PendingCommands.Subject, of id: OperationID)
+        -> [UInt64]
+    {
+        var ended: [UInt64] = []
+        update(id) { ended = $0.pendingCommands.remove(about: subject) }
+        return ended
+    }
+
+    /// Discards the machine, as a failover would. Returns the commands whose outcomes no longer count.
+    mutating func restartStep(of id: OperationID) -> [UInt64] {
+        var ended: [UInt64] = []
+        update(id) { ($0.machine, ended) = (nil, $0.pendingCommands.removeAll()) }
+        return ended
     }
 
     /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.
@@ -299,7 +361,7 @@ struct Operations: RecordOwner, Sendable {
     /// Records progress of the operation's copy.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
-            status.copied.restoringShards = status.restore?.copyingCount ?? 0
+            status.copied.restoringShards = status.restoreProgress?.copyingCount ?? 0
             body(&status.copied)
             let pace = status.copied.pace(now: now) ?? status.lastCopy?.pace
             status.lastCopy = (status.copied.bytes, pace)

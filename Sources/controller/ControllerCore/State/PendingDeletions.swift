@@ -1,16 +1,15 @@
-// Pending deletions: replaced replicas, and the data of shards that moved to another group.
-
 import KVBase
 import ShardCore
 
+/// The data that is still to be deleted: retired replicas, and former copies of shards that have moved.
 public struct PendingDeletions: Sendable {
     /// The retired replicas, which are deleted once their nodes respond.
     public private(set) var retired = SortedRecords<ReplicaID, RetiredReplica>()
     /// The last reported log end of each retired replica.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
-    /// The former shard copies, by the operation that moved the shard.
-    public private(set) var former = SortedRecords<OperationID, FormerShardStatus>()
-    /// When the retired replicas and former shards are next checked.
+    /// The key is the operation that moved the shard.
+    public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
+    /// When each of the two sweeps is next due.
     var retiredLookAt: Instant = .origin
     var formerLookAt: Instant = .origin
 
@@ -35,11 +34,11 @@ public struct PendingDeletions: Sendable {
     mutating func hear(_ end: LogEnd, of replica: ReplicaID) { ends.set(end, for: replica) }
 
     mutating func keep(_ shard: FormerShard) {
-        former.set(FormerShardStatus(record: shard), for: shard.operation)
+        former.set(FormerShardRelease(record: shard), for: shard.operation)
         if shard.departure == .handedOver { formerLookAt = .origin }
     }
 
-    mutating func update(_ id: OperationID, _ body: (inout FormerShardStatus) -> Void) {
+    mutating func update(_ id: OperationID, _ body: (inout FormerShardRelease) -> Void) {
         former.update(id, body)
     }
 

@@ -1,0 +1,256 @@
+import KVBase
+import ShardCore
+
+protocol FormerShardCluster: ClusterState {
+    var leftovers: PendingDeletions { get }
+    /// Returns whether `time` has passed since `at`, which is in milliseconds since 1970.
+    func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool
+}
+
+/// Deletes the copy that a moved shard has left in its source group. Only the record is durable, so a new
+/// controller starts over.
+///
+/// The copy stays for `release.after`. It is deleted only once the groups that now have its keys have shown
+/// that they own them: a `verify`, which is refused in any epoch but the stored one, goes through the log of
+/// each, and all live replicas report the same digest. A handover leaves only a fenced shard without
+/// records of its own, and that is released at once.
+public struct FormerShardRelease: Sendable {
+    enum Action {
+        /// The caller reports the command's ID to `didSend`.
+        case send(ShardCommand, to: GroupID, leader: NodeID)
+        /// Logs that the replicas of a current shard differ, so that the copy is kept.
+        case logMismatch(String, shard: ShardID)
+        /// Logs the text and deletes the record, because the copy is gone.
+        case forget(String)
+    }
+
+    /// A copy stays this many times `release.after` for a member that has missed the move.
+    private static let absenceFactor: UInt64 = 10
+
+    public let record: FormerShard
+    /// Why the copy still exists although its time has come. It is empty before that time.
+    public private(set) var note = ""
+    /// Whether replicas of a current owner were found to differ.
+    public private(set) var isDisputed = false
+    /// The group that took the shard, and an index of its log that is not before the end of the move.
+    private var moveEnd: (group: GroupID, index: LogIndex)?
+    /// The shards that had the copy's keys when the verification began. They are verified in order.
+    private var owners: [Shard] = []
+    private var verifiedCount = 0
+    /// What the verifications found, for the event log.
+    private var findings: [String] = []
+    /// Whether the newest command is the release, rather than a `verify`.
+    private var isReleasing = false
+    /// The newest command, or 0 if none is in flight.
+    private var command: UInt64 = 0
+    private var sendAgainAt = Instant.origin
+    /// Whether `verify` has succeeded, so that digests will arrive.
+    private var isConfirmed = false
+    /// Only digests that were computed above this log index count.
+    private var verifiedAbove: LogIndex?
+    private var digestRequests: UInt64 = 0
+    private var requestAgainAt = Instant.origin
+
+    init(record: FormerShard) { self.record = record }
+
+    /// The shard whose replicas were asked for digests.
+    var provesOwner: ShardID? {
+        guard !isReleasing, isConfirmed || command != 0, verifiedCount < owners.count else {
+            return nil
+        }
+        return owners[verifiedCount].id
+    }
+
+    // MARK: Progress
+
+    /// Returns what to do in this sweep. `budget` counts how many more expired copies may be worked on. A copy
+    /// that `isInTheWay` of a move needs no budget and does not wait for its time, only for the verification.
+    mutating func sweep(
+        isInTheWay: Bool, budget: inout UInt64, in cluster: some FormerShardCluster, now: Instant
+    ) -> Action? {
+        guard record.departure != .handedOver else { return advance(in: cluster, now: now) }
+        if moveEnd == nil { moveEnd = findMoveEnd(in: cluster) }
+        if !isInTheWay {
+            guard cluster.isPast(record.since, by: cluster.runtime.time(.releaseAfter), now: now),
+                budget > 0, !isNeededByMember(in: cluster, now: now)
+            else {
+                // A suspended verification must not block others of the same shard.
+                if provesOwner != nil { restart() }
+                return nil
+            }
+            budget -= 1
+        }
+        return advance(in: cluster, now: now)
+    }
+
+    private mutating func advance(in cluster: some FormerShardCluster, now: Instant) -> Action? {
+        guard cluster.groups[record.group] != nil else {
+            return forget("was deleted with its group")
+        }
+        if record.departure == .handedOver {
+            if let recovery = cluster.operations.recovery(endangering: record, in: cluster.shards) {
+                return wait("waits for the quorum recovery in operation \(recovery)")
+            }
+        } else if cluster.tables[record.table]?.state == .active {
+            // The records of a dropped table are not needed, and could not be verified.
+            findOwners(in: cluster.shards)
+            while verifiedCount < owners.count {
+                let before = verifiedCount
+                let action = verify(owners[before], in: cluster, now: now)
+                guard verifiedCount > before else { return action }
+            }
+        }
+        guard let leader = cluster.serving(record.group) else {
+            return wait("group \(record.group) has no serving leader")
+        }
+        guard now >= sendAgainAt else { return nil }
+        isReleasing = true
+        return .send(record.release, to: record.group, leader: leader)
+    }
+
+    private mutating func wait(_ reason: String) -> Action? {
+        note = reason
+        return nil
+    }
+
+    private func forget(_ fate: String) -> Action {
+        .forget(
+            record.departure == .handedOver
+                ? "group \(record.group) has released shard \(record.shard) after its handover"
+                : "the former copy of shard \(record.shard) in group \(record.group) \(fate)")
+    }
+
+    // MARK: Members that missed the move
+
+    private func findMoveEnd(in cluster: some ClusterState) -> (GroupID, LogIndex)? {
+        guard let target = cluster.operations[record.operation]?.record.work?.target,
+            let leader = cluster.serving(target), let group = cluster.groups[target],
+            let index = group.placementIndex(node: leader),
+            let commit = group.reports[index]?.commit
+        else { return nil }
+        return (target, commit)
+    }
+
+    /// With bulk transfers, the log does not carry the moved records. A member that was away pulls them from
+    /// the former copy, and would otherwise need a snapshot of its whole group.
+    private mutating func isNeededByMember(in cluster: some FormerShardCluster, now: Instant)
+        -> Bool
+    {
+        guard cluster.level >= .bulkTransfers, let moveEnd,
+            let group = cluster.groups[moveEnd.group],
+            cluster.tables.isActive(record.table), !isDisputed, cluster.runtime[.releaseAfter] > 0
+        else { return false }
+        let isOverdue = cluster.isPast(
+            record.since, by: cluster.runtime.time(.releaseAfter) * Self.absenceFactor, now: now)
+        for (placement, report) in zip(group.record.placements, group.reports) {
+            guard report?.lastIndex ?? .none < moveEnd.index,
+                let node = cluster.nodes[placement.node],
+                !node.wasWiped, !isOverdue || node.isInMaintenance
+            else { continue }
+            note = "\(node.record.name) missed the move, and needs it to catch up"
+            return true
+        }
+        return false
+    }
+
+    // MARK: Verification
+
+    /// Shards cover the keys without gaps, so the list is complete as long as none of them has changed.
+    private mutating func findOwners(in shards: Shards) {
+        guard owners.isEmpty || owners.contains(where: { shards[$0.id] != $0 }) else { return }
+        restart()
+        owners = shards.elements.filter {
+            $0.table == record.table && $0.range.overlaps(record.range)
+        }
+    }
+
+    /// Increments `verifiedCount` once the shard's replicas agree.
+    private mutating func verify(_ shard: Shard, in cluster: some FormerShardCluster, now: Instant)
+        -> Action?
+    {
+        if let running = cluster.operations.working(on: shard.id), running.hasBegun {
+            return wait("operation \(running.record.id) is in progress on shard \(shard.id)")
+        }
+        guard isConfirmed else { return requestDigests(of: shard, in: cluster, now: now) }
+        switch cluster.compare(shard, in: shard.group, above: verifiedAbove ?? .none) {
+        case .agree(let replicas, let digest):
+            forgetRequest()
+            (verifiedCount, isDisputed, note) = (verifiedCount + 1, false, "")
+            findings.append(
+                "\(replicas) replicas of group \(shard.group) agree on "
+                    + "\(plural(Int(clamping: digest.records), "record")) of shard \(shard.id)")
+            return nil
+        case .differ(let mismatch):
+            let isNews = !isDisputed
+            forgetRequest()
+            (isDisputed, note, sendAgainAt) = (true, mismatch, now + .seconds(60))
+            let text =
+                "group \(record.group) keeps its former copy of shard \(record.shard): \(mismatch)"
+            return isNews ? .logMismatch(text, shard: shard.id) : nil
+        case .waits(let reason):
+            let requests = digestRequests
+            if requests == 0 || now >= requestAgainAt {
+                if requests > 0 { forgetRequest() }
+                digestRequests = requests + 1
+                requestAgainAt = now + cluster.digestPatience(for: shard) * (1 << min(requests, 8))
+            }
+            return wait(reason)
+        }
+    }
+
+    private mutating func requestDigests(
+        of shard: Shard, in cluster: some FormerShardCluster, now: Instant
+    ) -> Action? {
+        guard let leader = cluster.serving(shard.group) else {
+            return wait("group \(shard.group) has no serving leader")
+        }
+        guard now >= sendAgainAt else { return nil }
+        // Digests at different log indexes are not comparable, so a shard has one verification at a time.
+        if let other = cluster.leftovers.former.elements.first(where: {
+            $0.record.operation != record.operation && $0.provesOwner == shard.id
+        }) {
+            return wait(
+                "shard \(shard.id) is being verified for operation \(other.record.operation) first")
+        }
+        verifiedAbove = verifiedAbove ?? cluster.leaderApplied(of: shard.group)
+        return .send(.verify(shard.id, shard.epoch), to: shard.group, leader: leader)
+    }
+
+    /// Starts the verification again from the first shard.
+    mutating func restart() {
+        (owners, verifiedCount, findings) = ([], 0, [])
+        forgetRequest()
+    }
+
+    private mutating func forgetRequest() {
+        (command, sendAgainAt, isConfirmed, isReleasing) = (0, .origin, false, false)
+        (verifiedAbove, digestRequests) = (nil, 0)
+    }
+
+    // MARK: Commands
+
+    /// Returns the previous command, whose outcome no longer counts.
+    mutating func didSend(_ id: UInt64, repeatAt time: Instant) -> UInt64 {
+        defer { (command, sendAgainAt) = (id, time) }
+        return command
+    }
+
+    mutating func observe(
+        _ outcome: CommandOutcome, in cluster: some FormerShardCluster, now: Instant
+    )
+        -> Action?
+    {
+        guard command == outcome.id else { return nil }
+        command = 0
+        if let error = outcome.error {
+            sendAgainAt = now + cluster.settings.commandRetryDelay * 4
+            return wait(error.message)
+        }
+        if isReleasing {
+            return forget(
+                "is deleted" + (findings.isEmpty ? "" : ": " + findings.joined(separator: ", ")))
+        }
+        isConfirmed = true
+        return advance(in: cluster, now: now)
+    }
+}

@@ -1,0 +1,73 @@
+// What a rebalance would do, for its dry run and its progress.
+
+import KVBase
+import ShardCore
+
+/// One step of a rebalancing plan. Each step is a clear improvement.
+public enum RebalanceStep: Sendable {
+    case replica(Replacement, reason: String)
+    case shard(ShardPlan, reason: String)
+    /// The leadership of a group goes from one of its replicas to another.
+    case leader(GroupID, from: Placement, to: Placement, reason: String)
+}
+
+/// A node's load: the bytes of its replicas, and the requests to the groups that it leads.
+public struct NodeBalance: Hashable, Sendable {
+    public var node: NodeID
+    public var weight: UInt8
+    public var replicas: Int
+    public var leaders: Int
+    /// Requests per second.
+    public var operations: UInt64
+    public var bytes: UInt64
+}
+
+/// The load of all nodes and groups.
+public struct ClusterBalance: Hashable, Sendable {
+    /// The nodes that are not spares, in order of id.
+    public var nodes: [NodeBalance]
+    /// These are in order of ID.
+    public var groups: [GroupForecast]
+
+    /// For example, `1 to 4 replicas and 0 to 2 leaders per node, 0 to 310 requests/s and 0 B to 1 GiB per group`.
+    var summary: String {
+        func span(
+            _ values: [UInt64], _ words: (UInt64) -> String, _ noun: String = ""
+        ) -> String {
+            let (low, high) = (values.min() ?? 0, values.max() ?? 0)
+            return (low == high ? words(low) : "\(words(low)) to \(words(high))")
+                + (noun.isEmpty ? "" : high == 1 ? " " + noun : " \(noun)s")
+        }
+        return span(nodes.map { UInt64($0.replicas) }, Controller.counted, "replica") + " and "
+            + span(nodes.map { UInt64(max(0, $0.leaders)) }, Controller.counted, "leader")
+            + " per node, " + span(groups.map(\.operations), Controller.counted)
+            + " requests/s and " + span(groups.map(\.bytes), quantity) + " per group"
+    }
+}
+
+public struct RebalancePlan: Sendable {
+    /// The steps in order. Each assumes that the earlier ones went as forecast.
+    public var steps: [RebalanceStep]
+    /// Whether more steps may be needed than a plan can hold.
+    public var isCut: Bool
+    public var before: ClusterBalance
+    public var after: ClusterBalance
+    /// The bytes that the steps copy.
+    public var bytes: UInt64
+}
+
+/// The replicas, leaders and shards that the search for the next step must not move.
+struct RebalanceLimits {
+    /// Groups whose replicas stay.
+    var groups: [GroupID] = []
+    /// Groups whose leaders stay.
+    var leaders: [GroupID] = []
+    var shards: [ShardID] = []
+    /// Shards that moved after this time stay where they are. In milliseconds since 1970.
+    var since: UInt64
+
+    func allows(_ shard: ShardID, in cluster: any ClusterView) -> Bool {
+        !shards.contains(shard) && cluster.operations.working(on: shard) == nil
+            && cluster.histories[shard].map { $0.movedAt < since } ?? true
+    }
+}

@@ -1,0 +1,310 @@
+import KVBase
+import ShardCore
+
+/// One round of a `Reconciliation`: what brings the groups and the map closer, after an unsafe quorum recovery has lost
+/// commands to a group.
+///
+/// It rests on two invariants: the epoch of a key only rises, and a group is never behind the map unless it was
+/// recovered. Each plan is made anew from what the groups hold, and takes every shard one step further.
+struct ReconciliationPlan {
+    /// Keys of a shard, and the group that has the best records of them.
+    struct Piece {
+        var range: KeyRange
+        var group: GroupID
+    }
+
+    /// A metadata change that must be stored before anything else is done.
+    enum Change {
+        /// Ends an operation that cannot continue with the shard.
+        case end(OperationID, Shard)
+        /// Replaces the shard with these pieces, at this epoch.
+        case place(Shard, [Piece], Epoch)
+    }
+
+    private struct Held {
+        var group: GroupID
+        var holding: ShardHolding
+
+        var shard: Shard { holding.shard }
+        /// Whether the group accepts writes for the shard.
+        var isLive: Bool { holding.isServing && !holding.isRestoring }
+        /// If two groups hold the same keys, the records of the one with the higher rank survive.
+        var rank: (Int, Epoch) { (holding.partner == nil ? 1 : 0, shard.epoch) }
+    }
+
+    private struct Place: Hashable {
+        var group: GroupID
+        var shard: ShardID
+    }
+
+    private(set) var change: Change?
+    private(set) var commands = SortedRecords<GroupID, [NodeCommand.Action]>()
+    /// The shards that stay in service although some of their records are lost.
+    private(set) var incomplete: [Shard] = []
+    /// Shards of which another group may have put outdated records into the backup of the data.
+    private(set) var contested: [Shard] = []
+    /// Groups in which commands of operations would meet shards of the past.
+    private(set) var unsettled: Set<GroupID> = []
+    /// Why reconciliation is unfinished even if there is nothing to do now.
+    private(set) var wait: String?
+
+    private let cluster: any ReconciliationCluster
+    private let reported: Set<GroupID>
+    /// The groups that have not reported their shards. Keys that no other group has wait for them.
+    private let silent: [GroupID]
+    // All for look-up only.
+    private var holdings: [Place: ShardHolding] = [:]
+    private var held: [TableID: [Held]] = [:]
+    private var mapped: [TableID: [Shard]] = [:]
+    /// Shards of the map that their groups hold.
+    private(set) var sound: Set<ShardID> = []
+    /// The copies that a running move may need, as its other group is not known to have the shard.
+    private var needed: Set<Place> = []
+
+    /// `groups` lists the shards of each serving group, as reported since they last changed in the
+    /// map. Tables from `firstNewTable` on were created after the quorum recovery.
+    init(
+        _ cluster: some ReconciliationCluster, _ groups: [(id: GroupID, shards: [ShardHolding])],
+        firstNewTable: TableID
+    ) {
+        self.cluster = cluster
+        let reported = Set(groups.map(\.id))
+        self.reported = reported
+        silent = cluster.groups.elements.map(\.record).filter {
+            $0.isLed && $0.state == .active && !reported.contains($0.id)
+        }.map(\.id)
+        let all = groups.flatMap { group in group.shards.map { Held(group: group.id, holding: $0) }
+        }
+        for one in all {
+            holdings[Place(group: one.group, shard: one.shard.id)] = one.holding
+            held[one.shard.table, default: []].append(one)
+        }
+        if let group = silent.first { wait = "group \(group) has no serving leader" }
+        var behind: [Shard] = []
+        for shard in cluster.shards.elements {
+            mapped[shard.table, default: []].append(shard)
+            guard reported.contains(shard.group) else { continue }
+            if isHeld(shard) { sound.insert(shard.id) } else { behind.append(shard) }
+        }
+        for shard in behind {
+            guard let table = cluster.tables[shard.table], table.state != .dropping else {
+                continue
+            }
+            if table.state == .active {
+                repair(shard, table.partitioning)
+            } else if table.id < firstNewTable {
+                // The command may have been confirmed by those that are lost.
+                wait = "table \(table.name) is still being created"
+            }
+        }
+        for one in all where sound.contains(one.shard.id) && isOwn(one) { completePair(of: one) }
+        for one in all where !(sound.contains(one.shard.id) && isOwn(one)) { clearAway(one) }
+    }
+
+    private func isOwn(_ one: Held) -> Bool { cluster.shards[one.shard.id]?.group == one.group }
+
+    /// A group is ahead of the map while the step of an operation is not stored yet.
+    private func isHeld(_ shard: Shard) -> Bool {
+        if let own = holdings[Place(group: shard.group, shard: shard.id)] {
+            return own.shard.epoch >= shard.epoch
+        }
+        guard let record = cluster.operations.working(on: shard.id)?.record,
+            record.step == .merging,
+            let left = record.work.flatMap({ holdings[Place(group: shard.group, shard: $0.shard)] })
+        else { return false }
+        return left.shard.epoch > shard.epoch && left.shard.range.overlaps(shard.range)
+    }
+
+    private func holders(of shard: Shard) -> [Held] {
+        held[shard.table]?.filter { $0.shard.range.overlaps(shard.range) } ?? []
+    }
+
+    private mutating func send(_ action: NodeCommand.Action, to group: GroupID) {
+        if !commands.update(group, { $0.append(action) }) { commands.set([action], for: group) }
+    }
+
+    private mutating func send(_ command: ShardCommand, to group: GroupID) {
+        send(NodeCommand.Action.shard(group, command), to: group)
+    }
+
+    // MARK: Shards that their group lacks
+
+    private mutating func repair(_ shard: Shard, _ partitioning: Partitioning) {
+        if let record = cluster.operations.working(on: shard.id)?.record,
+            record.work?.moving == shard.id
+                || [.forming, .splitting, .merging].contains(record.step)
+        {
+            change = change ?? .end(record.id, shard)
+            return
+        }
+        let holders = holders(of: shard)
+        guard !holders.contains(where: { finishCopy(of: $0) }) else { return }
+        let whole = holders.filter { $0.holding.partner == nil }
+        let isComplete = shard.range.without(whole.map(\.shard.range)).isEmpty
+        guard isComplete || silent.isEmpty else { return }
+        guard !hasSilentFormerCopy(shard) else { return }
+        if !isComplete || holders.contains(where: { losesWrites($0, to: whole) }) {
+            incomplete.append(shard)
+        }
+        let pieces = pieces(of: shard, holders)
+        let newest = holders.map(\.shard.epoch).max() ?? .none
+        guard pieces.count == 1, pieces[0].group == shard.group, newest < shard.epoch else {
+            change = change ?? .place(shard, pieces, max(newest, shard.epoch).next())
+            return
+        }
+        adopt(shard, partitioning)
+    }
+
+    /// Whether a group that has not reported has a former copy, which may be newer than the others.
+    private func hasSilentFormerCopy(_ shard: Shard) -> Bool {
+        cluster.leftovers.former.elements.map(\.record).contains {
+            silent.contains($0.group) && $0.table == shard.table && $0.range.overlaps(shard.range)
+        }
+    }
+
+    /// Whether this copy has only some of the records, and is replaced by complete but older ones.
+    private func losesWrites(_ one: Held, to whole: [Held]) -> Bool {
+        let newer = whole.filter { $0.shard.epoch > one.shard.epoch }.map(\.shard.range)
+        return one.holding.partner != nil && !one.shard.range.without(newer).isEmpty
+    }
+
+    /// A group that was copying the keys has the newest writes, so it first finishes the copy.
+    /// Returns false if it was not copying, or if no group has the remaining records.
+    private mutating func finishCopy(of one: Held) -> Bool {
+        guard case .importing(let source) = one.holding.standing else { return false }
+        let (id, epoch) = (one.shard.id, one.shard.epoch)
+        if silent.contains(source) { return true }
+        if source != .none {
+            guard let former = holdings[Place(group: source, shard: id)],
+                former.shard.epoch.next() == epoch, former.partner ?? one.group == one.group
+            else { return false }
+            if former.isServing {
+                send(.fence(id, former.shard.epoch, to: one.group), to: source)
+                return true
+            }
+            guard case .fenced(one.group, _) = former.standing else { return false }
+        }
+        send(.finish(id, epoch), to: one.group)
+        return true
+    }
+
+    /// Returns the pieces in key order. Keys that no group has stay where the map shows them.
+    private func pieces(of shard: Shard, _ holders: [Held]) -> [Piece] {
+        var left = [shard.range]
+        var found: [Piece] = []
+        for one in holders.sorted(by: { $0.rank > $1.rank }) {
+            let rest = left.flatMap { $0.without([one.shard.range]) }
+            found += left.flatMap { $0.without(rest) }.map { Piece(range: $0, group: one.group) }
+            left = rest
+        }
+        found += left.map { Piece(range: $0, group: shard.group) }
+        found.sort { compareBytes($0.range.start, $1.range.start) < 0 }
+        return found.reduce(into: []) { joined, piece in
+            guard joined.last?.group == piece.group else { return joined.append(piece) }
+            joined[joined.count - 1].range.end = piece.range.end
+        }
+    }
+
+    private mutating func adopt(_ shard: Shard, _ partitioning: Partitioning) {
+        let own = holders(of: shard).filter { $0.group == shard.group }
+        let wider = own.filter {
+            $0.isLive && !$0.shard.range.without([shard.range]).isEmpty
+        }
+        guard wider.isEmpty else {
+            for one in wider { freeze(one) }
+            return
+        }
+        let isCut = own.contains { shard.range.end.map($0.shard.range.contains) == true }
+        let next = isCut ? mapped[shard.table]?.first { $0.range.start == shard.range.end } : nil
+        send(.adopt(shard, partitioning, next: next?.id ?? .none), to: shard.group)
+    }
+
+    /// A group must freeze keys before it gives them up. Otherwise a backup would keep following
+    /// them in its log, or mistake their removal for the end of the table.
+    private mutating func freeze(_ one: Held) {
+        send(.fence(one.shard.id, one.shard.epoch, to: one.holding.partner ?? .none), to: one.group)
+    }
+
+    // MARK: Moves under way
+
+    /// The other group of a moving shard must hold it frozen, at the previous epoch.
+    private mutating func completePair(of one: Held) {
+        guard let partner = one.holding.partner, cluster.tables.isActive(one.shard.table) else {
+            return
+        }
+        guard reported.contains(partner) else { return keepAll(of: one.shard) }
+        var wanted = one.shard
+        wanted.group = partner
+        wanted.epoch = Epoch(one.shard.epoch.rawValue - 1)
+        let former = holdings[Place(group: partner, shard: wanted.id)]
+        if let former, former.shard.epoch >= wanted.epoch {
+            guard former.shard.epoch == wanted.epoch, former.isServing else { return }
+            send(.fence(wanted.id, wanted.epoch, to: one.group), to: partner)
+        } else {
+            supply(wanted, one.holding.partitioning)
+        }
+        unsettled.insert(partner)
+    }
+
+    private mutating func keepAll(of shard: Shard) {
+        needed.formUnion(holders(of: shard).map { Place(group: $0.group, shard: $0.shard.id) })
+    }
+
+    /// Gives a group the shard that is being copied from it, if it has missed that shard.
+    private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
+        keepAll(of: shard)
+        let whole = holders(of: shard).filter { $0.holding.partner == nil }
+        let lacking = shard.range.without(
+            whole.filter { $0.group == shard.group }.map(\.shard.range))
+        // During a rollback, the other group still has the earlier records.
+        if !lacking.isEmpty, let record = cluster.operations.working(on: shard.id)?.record,
+            record.work?.isTurned == false, let mapped = cluster.shards[shard.id]
+        {
+            if whole.contains(where: { lacking.contains(where: $0.shard.range.overlaps) }) {
+                change = change ?? .end(record.id, mapped)
+                return
+            }
+            guard silent.isEmpty else { return }
+        }
+        if !lacking.isEmpty { incomplete.append(shard) }
+        adopt(shard, partitioning)
+    }
+
+    // MARK: Shards of the past
+
+    /// Deletes what is certain to be outdated: its table is dropped, or others hold all its keys with later epochs.
+    private mutating func clearAway(_ one: Held) {
+        var shard = one.shard
+        shard.group = one.group
+        guard let table = cluster.tables[shard.table], table.state != .dropping else {
+            // Restored metadata may lack a table that was never dropped.
+            if cluster.restoredAt == 0, !isOwn(one) { send(.dropShard(shard), to: one.group) }
+            return
+        }
+        guard table.state == .active, !isInUse(one) else { return }
+        let owners = mapped[shard.table]?.filter { $0.range.overlaps(shard.range) } ?? []
+        let later = owners.count { sound.contains($0.id) && $0.epoch > shard.epoch }
+        // Those may be sent here, while it has to stay for the sake of the others.
+        if later > 0 { unsettled.insert(one.group) }
+        guard later == owners.count else { return }
+        guard !one.isLive else { return freeze(one) }
+        send(.dropShard(shard), to: one.group)
+        contested += owners
+    }
+
+    /// Whether an operation uses this copy, or has left it behind as a former copy.
+    private func isInUse(_ one: Held) -> Bool {
+        let (id, epoch) = (one.shard.id, one.shard.epoch)
+        if needed.contains(Place(group: one.group, shard: id)) { return true }
+        if cluster.operations.working(on: id) != nil,
+            epoch.next() >= cluster.shards[id]?.epoch ?? .none
+        {
+            return true
+        }
+        return !one.holding.isServing
+            && cluster.leftovers.former.elements.contains {
+                $0.record.group == one.group && $0.record.shard == id
+                    && $0.record.epoch == epoch.next().next()
+            }
+    }
+}

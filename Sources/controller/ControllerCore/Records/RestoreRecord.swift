@@ -1,0 +1,138 @@
+// Table restores from a data backup: requests and operation state.
+
+import KVBase
+import ShardCore
+
+/// A table to restore alongside the existing ones, built from the backup's contents.
+public struct RestoreRequest: Hashable, Sendable {
+    public var records: ArchivedRecords
+    /// The table as it was at the recovery point, with its id in the cluster that was backed up.
+    public var source: Table
+    public var name: String
+    /// The routed keys at which the second and later shards of a RANGE table begin.
+    public var cuts: [Bytes]
+    /// Each shard's recovery point, in shard order. Empty if all use that of `records`.
+    public var moments: [Sequencer]
+    /// The estimated size of the records in the backup.
+    public var bytes: UInt64
+    /// Part of a site restore: the table keeps its ID if that is free.
+    public var keepsID: Bool
+    /// False for a sloppy or weak table if enough replicas were missing to have lost a write.
+    public var hasEveryWrite = true
+    /// The size of the keys and values to read, or nil if unknown. `bytes` is the compressed size.
+    public var uncompressedBytes: UInt64?
+
+    /// The expected size of one replica. The backup of a quorum table has each record once per replica.
+    public var tableBytes: UInt64 {
+        (uncompressedBytes ?? bytes) / UInt64(source.quorum == nil ? 1 : max(1, source.replicas))
+    }
+    /// The backup to read from, as in `RestoreSource`.
+    public var location = ""
+    public var secrets = RestoreSource.Secrets.empty
+    public var skipsGaps = false
+    /// An empty table of the same name, which is dropped as the restore starts.
+    public var replaces: TableID?
+    /// The names of the tables in the colocated set of `source`, which may include its own.
+    public var setMembers: [String] = []
+    /// The `tableBytes` of all members, if they are restored together.
+    public var setBytes: UInt64 = 0
+    /// The shards of `source`, or of a member that is restored with it, were in several groups.
+    public var wasSpread = false
+
+    public init(
+        records: ArchivedRecords, source: Table, name: String, cuts: [Bytes] = [],
+        moments: [Sequencer] = [], bytes: UInt64 = 0, keepsID: Bool = false
+    ) {
+        self.records = records
+        self.source = source
+        self.name = name
+        self.cuts = cuts
+        self.moments = moments
+        self.bytes = bytes
+        self.keepsID = keepsID
+    }
+}
+
+/// The point in time to which a shard is restored. For a drill, also describes the live shard's
+/// contents at that time, which the backup must match.
+struct ShardRestorePoint: Hashable, Sendable {
+    var floor: Sequencer
+    var digest: UInt64
+    var records: UInt64
+
+    static let encodedBytes = Sequencer.byteCount + 16
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(floor)
+        writer.write(digest)
+        writer.write(records)
+    }
+
+    init(floor: Sequencer, digest: UInt64 = 0, records: UInt64 = 0) {
+        self.floor = floor
+        self.digest = digest
+        self.records = records
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        floor = try reader.readSequencer()
+        digest = try reader.readUInt64()
+        records = try reader.readUInt64()
+    }
+}
+
+/// The work of an operation that takes a table out of the backup. The table is hidden until all its records are there:
+/// no map shows it. A shard of it is `active` once it is whole, and `creating` before.
+public struct RestoreRecord: Hashable, Sendable {
+    /// If shards have restore points, each uses its own point in time.
+    public var records: ArchivedRecords
+    /// The name of the table in the backup.
+    public var source: String
+    /// The hidden table, or `.none` if a drill has not created it yet.
+    public var table: TableID
+    /// The size of the records, as estimated during planning.
+    public var bytes: UInt64
+    /// The restore point of each hidden shard, in order. Empty if they all share one.
+    var proofs: [ShardRestorePoint] = []
+    /// As in `RestoreSource`, from format version 6 on. The secrets themselves are never stored.
+    var location = ""
+    var needsSecrets = false
+    var skipsGaps = false
+    /// The damaged collections that were found. Stored from format version 7 on.
+    public internal(set) var damage = RestoredDamage()
+
+    func encode(into writer: inout ByteWriter) {
+        records.encode(into: &writer)
+        writer.write(source)
+        writer.write(table)
+        writer.write(bytes)
+        writer.write(list: proofs) { writer, proof in proof.encode(into: &writer) }
+        guard !location.isEmpty || skipsGaps || !damage.findings.isEmpty else { return }
+        writer.write(location)
+        writer.write(needsSecrets)
+        writer.write(skipsGaps)
+        if !damage.findings.isEmpty { damage.encode(into: &writer) }
+    }
+
+    init(records: ArchivedRecords, source: String, table: TableID, bytes: UInt64) {
+        self.records = records
+        self.source = source
+        self.table = table
+        self.bytes = bytes
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        records = try ArchivedRecords(from: &reader)
+        source = try reader.readString()
+        table = try reader.read()
+        bytes = try reader.readUInt64()
+        proofs = try reader.readList(elementBytesMin: ShardRestorePoint.encodedBytes) {
+            (reader) throws(DatabaseError) in try ShardRestorePoint(from: &reader)
+        }
+        guard !reader.isAtEnd else { return }
+        location = try reader.readString()
+        needsSecrets = try reader.readBool()
+        skipsGaps = try reader.readBool()
+        if !reader.isAtEnd { damage = try RestoredDamage(from: &reader) }
+    }
+}

@@ -1,0 +1,60 @@
+// The stored part of a table swap.
+
+import KVBase
+import ShardCore
+
+public struct SwapRecord: Hashable, Sendable {
+    /// The two tables as they were before the swap.
+    public let first: Table
+    public let second: Table
+    /// An epoch above those of all their shards. Quorum tables raise placement epochs instead.
+    let epoch: Epoch
+
+    var ids: [TableID] { [first.id, second.id] }
+
+    func includes(_ table: TableID) -> Bool { table == first.id || table == second.id }
+
+    /// The two tables after the swap. `time`: Unix milliseconds. `isWithPartners`: whether a table shares one group
+    /// with the other members of its set, or is on its way there. The table that takes its name must then join them.
+    func exchanged(at time: UInt64, isWithPartners: (TableID) -> Bool) -> [Table] {
+        [(first, second), (second, first)].map { own, other in
+            var table = own
+            table.name = other.name
+            // It grants a permission, and permissions belong to names.
+            table.isConvertedHash = other.isConvertedHash
+            // These options belong to the application, which keeps using the name.
+            (table.colocation, table.transactionScope) = (other.colocation, other.transactionScope)
+            if table.colocation?.isDeclared == true { table.colocation?.awaitsReunion = true }
+            if isWithPartners(other.id) {
+                table.colocation?.awaitsReunion = true
+                table.colocation?.isDisplaced = true
+            }
+            table.renamedAt = max(time, first.renamedAt + 1, second.renamedAt + 1)
+            return table
+        }
+    }
+
+    /// Whether each table has the other's name.
+    func isInEffect(in tables: Tables) -> Bool {
+        tables.id(named: first.name) == second.id && tables.id(named: second.name) == first.id
+    }
+
+    /// The command that swaps the tables, or swaps them back.
+    public var command: String {
+        Shell.kvctl("table swap", first.name, second.name)
+    }
+}
+
+extension SwapRecord {
+    func encode(into writer: inout ByteWriter) {
+        first.encode(into: &writer)
+        second.encode(into: &writer)
+        writer.write(epoch)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        first = try Table(from: &reader)
+        second = try Table(from: &reader)
+        epoch = try reader.read()
+    }
+}
