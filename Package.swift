@@ -505,6 +505,7 @@ package.targets += tests([
         "BackupCore", "NodeCore", "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup",
         "WireProtocol", "EventLoop", "Metrics", "SystemdSupport", "NodeRuntime", "TestKit",
         "StorageKit", "LeaderCommands", "RESP", "TelemetryCore",
+        "Configuration", "Daemon", "RPC", "ReplicatedLog",
     ],
     "SessionCoreTests": [
         "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",

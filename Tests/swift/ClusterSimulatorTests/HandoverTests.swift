@@ -50,7 +50,7 @@ import Testing
     deinit { cluster.shutDown() }
 
     private func replica(_ group: GroupID, on node: SimulatedNode) throws -> GroupReplica {
-        try #require(node.server?.replica(group))
+        try #require(node.server?.replicas[group])
     }
 
     private func run(_ operation: OperationView?) throws {
@@ -77,7 +77,7 @@ import Testing
     }
 
     private func records(of group: GroupID, on node: SimulatedNode) -> Int? {
-        node.server?.replica(group).map { count(in: $0.store.engine, $0.store.id, on: node) }
+        node.server?.replicas[group].map { count(in: $0.store.engine, $0.store.id, on: node) }
     }
 
     /// Of all stores, below the map.
@@ -206,7 +206,7 @@ import Testing
         try expectAllRecords(in: target)
         let removed = ofOwner ? target : source
         try run(cluster.admin(API.Replace(node: follower.name, group: removed.rawValue)).operation)
-        try cluster.wait("the replica's removal") { follower.server?.replica(removed) == nil }
+        try cluster.wait("the replica's removal") { follower.server?.replicas[removed] == nil }
         try cluster.run(for: .seconds(5))
         try expectAllRecords(in: target)
         #expect(try physicalRecords(on: follower) == (ofOwner ? 0 : Self.recordCount))

@@ -12,10 +12,28 @@ import TelemetryCore
 import Trust
 import WireProtocol
 
+/// What a `ControllerLink` sends for its node, and where it delivers what the controller says.
+protocol ControllerLinkDelegate: AnyObject {
+    func registration(reachedAt host: String?) -> NodeRegistration
+    func heartbeat(sequence: UInt64, shards: [ShardReport], loadNumber: inout UInt64, isFirst: Bool)
+        -> NodeHeartbeat
+
+    func didRegister(_ admission: NodeAdmission) throws(DatabaseError)
+    /// `refusal` is nil if the controller has accepted the registration.
+    func didAnswer(refusal: String?)
+    func receive(_ standing: ControllerStanding)
+    func receive(_ commands: NodeCommands)
+    func follow(_ update: MapUpdate) -> Bool
+}
+
 /// One connection to one controller. The node keeps one for each configured controller and registers
 /// with the one that acts; heartbeats go where it is registered.
 final class ControllerLink {
-    private unowned let node: NodeServer
+    private unowned let delegate: any ControllerLinkDelegate
+    private let context: NodeContext
+    private let keyring: Keyring
+    private let telemetry: TelemetryReporter
+    private let sizes: ShardSurvey
     private var client: RPCClient?
     private(set) var isRegistered = false
     /// The other side was asked to take this node in, and has not said since that it does not act.
@@ -31,11 +49,16 @@ final class ControllerLink {
     /// When it answered last as the one that acts. One that is frozen keeps its connection.
     private var heardAt: Instant?
 
-    init(node: NodeServer, address: SocketAddress) {
-        self.node = node
+    init(
+        to address: SocketAddress, _ context: NodeContext, keyring: Keyring,
+        telemetry: TelemetryReporter, sizes: ShardSurvey, delegate: any ControllerLinkDelegate
+    ) {
+        (self.context, self.keyring, self.telemetry) = (context, keyring, telemetry)
+        (self.sizes, self.delegate) = (sizes, delegate)
         self.address = address
         client = RPCClient(
-            transport: node.transport, address: address, hello: { [unowned node] in node.hello() },
+            transport: context.transport, address: address,
+            hello: { [unowned context] in context.hello() },
             delegate: self)
     }
 
@@ -67,10 +90,9 @@ final class ControllerLink {
         }
         sequence += 1
         let isFirst = toldThrough == ShardID.none
-        var heartbeat = node.heartbeat(
-            sequence: sequence, shards: takeReports(), withLoad: loadNumber != node.loadNumber,
+        var heartbeat = delegate.heartbeat(
+            sequence: sequence, shards: takeReports(), loadNumber: &loadNumber,
             isFirst: isFirst)
-        loadNumber = node.loadNumber
         // An older controller would take the padding before this field for a backup report.
         if (connection.peer?.levels.highest ?? 0) < FormatVersion.loadReports.rawValue {
             heartbeat.load?.transactionalTables = []
@@ -89,15 +111,15 @@ final class ControllerLink {
             bytes += 36 + (report.middle?.count ?? 0) + report.spread.byteCount
             return true
         }
-        for shard in node.survey.changed {
-            guard let report = node.survey.reports[shard] else { continue }
+        for shard in sizes.changed {
+            guard let report = sizes.reports[shard] else { continue }
             if !take(report) {
                 toldThrough = ShardID.none
                 return reports
             }
         }
         guard let told = toldThrough else { return reports }
-        for report in node.survey.reports.elements where report.shard > told {
+        for report in sizes.reports.elements where report.shard > told {
             guard take(report) else { return reports }
             toldThrough = report.shard
         }
@@ -105,7 +127,7 @@ final class ControllerLink {
         return reports
     }
 
-    func sendTelemetry() { node.telemetry.send(on: client?.connection, after: &telemetryCursor) }
+    func sendTelemetry() { telemetry.send(on: client?.connection, after: &telemetryCursor) }
 
     /// Compares clocks with the controller, when it acts.
     func ping(clockOffset: Int64?) {
@@ -125,7 +147,7 @@ final class ControllerLink {
 
     private func watch() {
         guard let connection = client?.connection else { return }
-        watch(connection, from: node.cluster.map.revision)
+        watch(connection, from: context.cluster.map.revision)
     }
 
     private func watch(_ connection: RPCConnection, from revision: Revision) {
@@ -141,8 +163,9 @@ extension ControllerLink: RPCConnectionDelegate {
         let name = connection.peer?.name ?? ""
         connection.didMeasure = { [unowned self] in
             guard isRegistered else { return }
-            heardAt = node.now
-            node.compareClock($0, with: name)
+            heardAt = context.now
+            context.clockOffset.record(
+                $0, from: name, now: context.now, wallClock: EventLoop.wallClockNanoseconds())
         }
         telemetryCursor = TelemetryOutbox.Cursor()
         register(connection)
@@ -153,7 +176,7 @@ extension ControllerLink: RPCConnectionDelegate {
         // A controller tells others the address from which it sees this node; one of the first release
         // repeats what it was told.
         let isFirst = connection.peer?.levels == .first
-        let registration = node.registration(
+        let registration = delegate.registration(
             reachedAt: isFirst ? connection.localAddress?.host : nil)
         connection.send(.register) { registration.encode(into: &$0) }
     }
@@ -165,38 +188,33 @@ extension ControllerLink: RPCConnectionDelegate {
         switch kind {
         case .registered:
             let admission = try NodeAdmission(from: &reader)
-            try node.admitted(admission)
-            node.remindReplicas(Reminders(admission))
+            try delegate.didRegister(admission)
             isRegistered = true
-            heardAt = node.now
+            heardAt = context.now
             toldThrough = ShardID.none
             lastError = nil
-            node.controllers.didAnswer(refusal: nil)
+            delegate.didAnswer(refusal: nil)
             watch()
             sendHeartbeat()
             sendTelemetry()
             ping(clockOffset: nil)
             // A controller that begins waits for every node, unless it is told that one is gone.
-            for peer in node.peers.lost { reportUnreachable(peer) }
+            for peer in context.peers.lost { reportUnreachable(peer) }
         case .standing:
             let standing = try ControllerStanding(from: &reader)
-            if let levels = standing.levels {
-                node.hear(levels)
-                node.controllers.copyLimit.receive(standing.copyRate, term: levels.term)
-                node.applyCopyLimit()
-            }
+            delegate.receive(standing)
             // A standby knows no registrations; when it comes to act it wants one.
             if !standing.isActing {
                 (isRegistered, isAsked) = (false, false)
             } else if !isAsked {
                 register(connection)
             }
-        case .security: node.keyring.learn(try SecurityState(from: &reader))
+        case .security: keyring.learn(try SecurityState(from: &reader))
         case .nodeCommands:
-            node.receive(try NodeCommands(from: &reader))
+            delegate.receive(try NodeCommands(from: &reader))
         case .mapUpdate:
             // A map that does not follow ours: ask for all of it.
-            if !node.follow(try MapUpdate(from: &reader)) {
+            if !delegate.follow(try MapUpdate(from: &reader)) {
                 watch(connection, from: .none)
             }
         default:
@@ -208,10 +226,10 @@ extension ControllerLink: RPCConnectionDelegate {
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         let wasRegistered = isRegistered
         (isRegistered, isAsked) = (false, false)
-        if let reason, reason.isRefusal { node.controllers.didAnswer(refusal: reason.message) }
+        if let reason, reason.isRefusal { delegate.didAnswer(refusal: reason.message) }
         // Refused registrations repeat with every attempt: say it once.
         if let reason, wasRegistered || reason != lastError {
-            node.log.warning(
+            context.log.warning(
                 "controller connection closed",
                 [
                     LogField("address", connection.remoteAddress),

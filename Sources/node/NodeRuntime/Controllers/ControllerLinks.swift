@@ -5,15 +5,19 @@ import NodeCore
 import RPC
 import ShardCore
 
-/// A class, for connections may close, and say so here, while something is sent to them.
+/// Sends heartbeats and command outcomes to all controllers, and fences stale ones. It is a class because a
+/// connection may close, and call back, during a send.
 final class ControllerLinks {
+    private let context: NodeContext
     private var links: [ControllerLink] = []
     /// The newest term in which a controller has commanded this node.
     private(set) var term = Term.none
     var copyLimit = ClusterCopyLimit()
     private var outcomes: [CommandOutcome] = []
-    private var isHeartbeatDue = false
+
     private var lastRefusal: String?
+
+    init(_ context: NodeContext) { self.context = context }
 
     func open(_ links: [ControllerLink]) { self.links = links }
     func close() { for link in links { link.close() } }
@@ -36,17 +40,26 @@ final class ControllerLinks {
         return true
     }
 
-    // MARK: Telling
+    // MARK: Sending
 
-    /// With this turn.
+    /// Reports the end of a controller's command. Other waiters are ignored.
+    func finish(
+        _ waiter: Waiter, error: DatabaseError?, floor: Sequencer = .zero,
+        shards: [ShardHolding]? = nil
+    ) {
+        guard waiter.slot == Waiter.commandSlot else { return }
+        tell(
+            CommandOutcome(
+                id: waiter.token, controllerTerm: Term(UInt64(waiter.generation)), error: error,
+                floor: floor, shards: shards))
+        context.reportSoon()
+    }
+
+    /// Sends the outcome at the end of this turn, or at once if it lists shards.
     func tell(_ outcome: CommandOutcome) {
         guard outcome.shards != nil else { return outcomes.append(outcome) }
         for link in links { link.send([outcome]) }
     }
-
-    /// A role, a term or the membership changed, or something else that cannot wait: there is a heartbeat with
-    /// this turn.
-    func reportSoon() { isHeartbeatDue = true }
 
     /// The turn ends. Whether there were heartbeats.
     func flush() -> Bool {
@@ -55,8 +68,7 @@ final class ControllerLinks {
             self.outcomes.removeAll()
             for link in links { link.send(outcomes) }
         }
-        guard isHeartbeatDue else { return false }
-        isHeartbeatDue = false
+        guard context.takeHeartbeatRequest() else { return false }
         for link in links { link.sendHeartbeat() }
         return true
     }

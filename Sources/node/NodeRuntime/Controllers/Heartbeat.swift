@@ -11,33 +11,34 @@ import Synchronization
 import Threads
 
 extension NodeServer {
-    /// `withLoad`: the newest report of the load was not sent there yet.
+    /// `loadNumber` is that of the last load report that the controller has, and is updated.
     /// `isFirst`: the controller has heard nothing of this node yet.
     func heartbeat(
-        sequence: UInt64, shards: [ShardReport], withLoad: Bool, isFirst: Bool
+        sequence: UInt64, shards: [ShardReport], loadNumber: inout UInt64, isFirst: Bool
     ) -> NodeHeartbeat {
-        NodeHeartbeat(
-            node: cluster.node, incarnation: incarnation, sequence: sequence,
-            mapRevision: cluster.map.revision, loopDelay: loop.progress.takeDelayMax(),
+        let hasLoad = exchange(&loadNumber, with: loadReporter.number) == loadReporter.number
+        return NodeHeartbeat(
+            node: context.cluster.node, incarnation: incarnation, sequence: sequence,
+            mapRevision: context.cluster.map.revision, loopDelay: loop.progress.takeDelayMax(),
             disks: diskReports,
             replicas: replicas.elements.map { replica in
                 var report = replica.report()
                 if !replica.isLed {
-                    report.ranges = keepers.reports(of: replica.id, all: isFirst)
+                    report.ranges = quorum.keepers.reports(of: replica.id, all: isFirst)
                 }
                 return report
             }, shards: shards,
-            load: withLoad ? loadReport : nil,
-            copies: replicas.elements.flatMap { $0.copyReports() } + refills.reports,
-            digests: digestReports(),
-            marked: cluster.levels.marked,
+            load: hasLoad ? nil : loadReporter.latest,
+            copies: replicas.elements.flatMap { $0.copyReports() } + quorum.refills.reports,
+            digests: maintenance.digests.reports(),
+            marked: context.cluster.levels.marked,
             silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
-            datedAhead: datedAhead, backup: capture?.keeper.current.report)
+            datedAhead: datedAhead, backup: backup.capture?.keeper.current.report)
     }
 
     /// In the order of the settings, by which replicas are placed.
     private var diskReports: [DiskReport] {
-        var reports = settings.dataDirectories.map {
+        var reports = context.settings.dataDirectories.map {
             DiskReport(path: $0, state: .failed, totalBytes: 0, freeBytes: 0, dataBytes: 0)
         }
         for disk in disks {
@@ -50,43 +51,6 @@ extension NodeServer {
         return reports
     }
 
-    // MARK: Load
-
-    /// Of the groups that are led here, or have no leader, in order of their ids.
-    var groupTotals: [LoadMeter.GroupTotals] {
-        replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
-            LoadMeter.GroupTotals(
-                group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites,
-                isMeasured: costs.isMeasuring && $0.isLed)
-        }
-    }
-
-    /// The load of the groups that are led here.
-    func measureLoad() -> LoadReport {
-        let measured = vitals.take()
-        var report = load.report(groupTotals, withCosts: level >= .loadReports, now: now) {
-            group, shard in
-            guard let replica = replicas[group], replica.isLeader,
-                let owned = replica.store.state.shards[shard]
-            else { return nil }
-            if case .fenced = owned.phase { return nil }
-            return owned
-        }
-        if level >= .loadReports { report.vitals = measured }
-        report.transactionalTables = transactionalTables.report(now: now)
-        report.blockedGroups = replicas.elements.filter { $0.answersForAll.isBlocked }.map(\.group)
-        let untimed = costs.update()
-        report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
-        report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
-        if level < .measuredLoad { report.timings = nil }
-        peers.measure(now: now)
-        // A long interruption also breaks the connection to the controller, and must be reported once that is back.
-        if controllers.canReport {
-            let links = peers.takeReports(now: now)
-            if level >= .colocation { report.links = links }
-        }
-        return report
-    }
 }
 
 extension GroupReplica {
@@ -107,7 +71,7 @@ extension GroupReplica {
             isServing: isLeader && core.canPropose,
             members: isLeader && isLed ? memberReports() : [])
         if let failure, disk.failure == nil { report.failure = failure.message }
-        if node.level >= .bulkTransfers { report.shortage = fills.shortage }
+        if context.level >= .bulkTransfers { report.shortage = fills.shortage }
         return report
     }
 

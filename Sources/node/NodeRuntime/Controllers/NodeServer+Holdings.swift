@@ -12,20 +12,20 @@ import WireProtocol
 extension NodeServer {
     /// Answers `holdingsRequest`: the head, then each replica, then an empty frame.
     func tellHoldings(to connection: RPCConnection) {
-        let known = cluster.book
+        let known = context.cluster.book
         // As the controllers told everybody, or as the one who asks reached this node.
-        let told = known.nodes.first { $0.id == cluster.node }?.rpcAddress
+        let told = known.nodes.first { $0.id == context.cluster.node }?.rpcAddress
         let host = told.flatMap { try? SocketAddress.parse($0) }?.host
         let registered = registration(reachedAt: host ?? connection.localAddress?.host)
         var head = NodeHoldings(
-            cluster: cluster.identity.cluster,
+            cluster: context.cluster.identity.cluster,
             node: Node(
-                id: cluster.node, name: registered.name, rpcAddress: registered.rpcAddress,
+                id: context.cluster.node, name: registered.name, rpcAddress: registered.rpcAddress,
                 adminAddress: registered.adminAddress, zone: registered.zone,
                 isSpare: registered.isSpare, diskCount: UInt8(registered.diskPaths.count)),
             controllerTerm: controllers.term, isControlled: controllers.isRegistered,
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
-            groups: Array(cluster.map.groups.elements))
+            groups: Array(context.cluster.map.groups.elements))
         // Tools of lower levels take no more than they know.
         let levels = connection.peer?.levels ?? .first
         if keyring.state.number > 0, levels.highest >= FormatVersion.authentication.rawValue {

@@ -15,14 +15,16 @@ extension NodeServer {
         report.followers = laggingFollowers
         var totals = metrics.requestTotals
         totals.copiedBytes = disks.reduce(0) { $0 &+ $1.scheduler.copiedBytes }
-        telemetry.add(report, totals: totals, slowest: times.takeSlowest())
+        telemetry.add(report, totals: totals, slowest: context.times.takeSlowest())
         // Standbys cannot tell whether this node is a member.
-        if cluster.node != .none, controllers.refusal == nil { controllers.sendTelemetry() }
+        if context.cluster.node != .none, controllers.refusal == nil { controllers.sendTelemetry() }
     }
 
     /// Empty until the cluster map has this node's address.
     private var fileSystems: [FileSystemUsage] {
-        guard let address = cluster.map.nodes[cluster.node]?.rpcAddress else { return [] }
+        guard let address = context.cluster.map.nodes[context.cluster.node]?.rpcAddress else {
+            return []
+        }
         return disks.filter { $0.failure == nil }.map {
             FileSystemUsage(
                 nodeAddress: address, device: $0.size.fileSystem, freeBytes: $0.size.freeBytes,
@@ -42,7 +44,7 @@ extension NodeServer {
             }
         }
         return lags.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.compactMap { node, entries in
-            cluster.map.nodes[node].map { FollowerLag(node: $0.name, entries: entries) }
+            context.cluster.map.nodes[node].map { FollowerLag(node: $0.name, entries: entries) }
         }
     }
 }

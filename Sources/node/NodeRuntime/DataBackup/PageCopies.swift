@@ -20,12 +20,13 @@ final class PageCopies {
     private static let retryMin = Nanoseconds.seconds(1)
     private static let retryMax = Nanoseconds.seconds(60)
 
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
     private let keeper: ChangeUploader
     private let thread: WorkerThread
     private var isBusy = false
     /// Held here alone: no view of an engine may be left when that closes.
-    private var current: (reading: PageReading, replica: GroupReplica)?
+    private var current: (reading: PageReading, replica: any HostedReplica)?
     private var notBefore = Instant.origin
     private var failures = 0
     /// How many shards of each group have something to be copied.
@@ -33,19 +34,22 @@ final class PageCopies {
     /// Groups that got more to be copied since the last look began.
     private var renewed: Set<GroupID> = []
 
-    init(_ node: NodeServer, _ keeper: ChangeUploader) throws(DatabaseError) {
-        self.node = node
+    init(_ context: NodeContext, replicas: any ReplicaLookup, _ keeper: ChangeUploader)
+        throws(DatabaseError)
+    {
+        self.context = context
+        self.replicas = replicas
         self.keeper = keeper
         thread = try WorkerThread(name: "backup-pages")
     }
 
     /// Called every second.
     func goOn() {
-        guard !isBusy, node.now >= notBefore else { return }
+        guard !isBusy, context.now >= notBefore else { return }
         isBusy = true
         renewed = []
         let demands = keeper.current.report.duties.compactMap { duty in
-            node.replica(backedUpAs: duty.group).map {
+            replicas.replica(backedUpAs: duty.group).map {
                 PageDemand(group: duty.group, shards: $0.store.backedUpShards, gap: duty.gap)
             }
         }
@@ -78,14 +82,14 @@ final class PageCopies {
 
     private func begin(_ due: DuePage) {
         let shard = due.owned.shard
-        guard let replica = node.replica(backedUpAs: due.group), !replica.isFailed,
+        guard let replica = replicas.replica(backedUpAs: due.group), !replica.isFailed,
             !replica.isInstallingSnapshot, replica.mark != .zero,
             replica.store.backedUpShards[shard.id] == due.owned
         else { return rest(.seconds(1)) }
         do throws(DatabaseError) {
             let reading = try PageReading(
                 due, from: replica.store, mark: replica.mark, into: keeper.archive,
-                at: node.versionTime / 1_000_000, bytesMax: node.limits.backupPageBytesMax)
+                at: context.versionTime / 1_000_000, bytesMax: context.limits.backupPageBytesMax)
             current = (reading, replica)
             requestSlice()
         } catch {
@@ -103,7 +107,7 @@ final class PageCopies {
 
     private func readSlice(bytesMax: Int) {
         guard let (reading, replica) = current else { return }
-        node.surveys.run(on: replica.disk.surveyor) {
+        context.jobs.run(on: replica.disk.surveyor) {
             reading.readSlice(bytesMax: bytesMax)
         } then: { [unowned self] in
             // Only a slice that was read brings this about, and none is read beside it.
@@ -135,8 +139,8 @@ final class PageCopies {
             try keeper.archive.store.put(page.name, object)
             keeper.ledger.add(page)
         } then: { [unowned self] _ in
-            node.metrics.backupPages.increment()
-            node.metrics.backupPageBytes.increment(by: page.bytes)
+            context.metrics.backupPages.increment()
+            context.metrics.backupPageBytes.increment(by: page.bytes)
             failures = 0
             rest(.zero)
             goOn()
@@ -145,7 +149,7 @@ final class PageCopies {
 
     private func rest(_ time: Nanoseconds) {
         isBusy = false
-        notBefore = node.now + time
+        notBefore = context.now + time
     }
 
     /// Has the thread do what may take its time, and goes on with what came of it.
@@ -153,7 +157,7 @@ final class PageCopies {
         _ job: @escaping @Sendable () throws(DatabaseError) -> Value,
         then body: @escaping (Value) -> Void
     ) {
-        node.surveys.fetch(on: thread) {
+        context.jobs.fetch(on: thread) {
             Result { () throws(DatabaseError) in try job() }
         } then: { [unowned self] outcome in
             switch outcome {
@@ -165,7 +169,7 @@ final class PageCopies {
 
     private func wait(for error: DatabaseError) {
         if failures == 0 {
-            node.log.warning(
+            context.log.warning(
                 "the base backup is delayed", [LogField("reason", error.message)])
         }
         rest(min(Self.retryMin * (1 << UInt64(min(failures, 6))), Self.retryMax))

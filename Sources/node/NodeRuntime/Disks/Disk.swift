@@ -34,8 +34,6 @@ final class Disk {
     let spills: LogSpills
     let probes: DiskProbes
     let scrub: DiskScrub
-    /// By the loop's clock; the origin while that is not settled.
-    var scrubNotBefore = Instant.origin
     private(set) var failure: DatabaseError?
     private(set) var size = (
         fileSystem: UInt64(0), totalBytes: UInt64(0), freeBytes: UInt64(0), dataBytes: UInt64(0)

@@ -129,7 +129,7 @@ extension NodeServer {
                         LogField("log_ms", disk.probes.logDelay.count / 1_000_000),
                         LogField("engine_ms", disk.probes.engineDelay.count / 1_000_000),
                     ])
-                controllers.reportSoon()
+                context.reportSoon()
             }
             if disk.probes.logDelay >= DiskProbes.handOverAfter { fence(disk) }
         }
@@ -169,10 +169,10 @@ extension NodeServer {
         let store = replica.store
         let shards = store.state.shards.elements
         var range = StorageLayout.range(store.id)
-        let place = shards.isEmpty ? 0 : Int(random.below(UInt64(shards.count)))
+        let place = shards.isEmpty ? 0 : Int(context.random.below(UInt64(shards.count)))
         if let owned = shards.dropFirst(place).first {
             range = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
-            let deeper = range.start + [UInt8(truncatingIfNeeded: random.next())]
+            let deeper = range.start + [UInt8(truncatingIfNeeded: context.random.next())]
             if range.contains(deeper) { range.start = deeper }
         }
         return (try store.engine.snapshot(), range)

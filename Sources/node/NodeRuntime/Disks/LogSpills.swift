@@ -34,38 +34,37 @@ final class LogSpills {
     }
 
     /// Hands the files of the previous process to their replicas. Blocking; before the first checkpoint or message.
-    func start(on disk: Disk, of node: NodeServer) {
-        completions = Completions(node.loop) { _ in }
+    func start(on disk: Disk, of replicas: GroupReplicas, loop: EventLoop) {
+        completions = Completions(loop) { _ in }
         guard disk.failure == nil else { return }
         files.removeUnfinished()
         for (owner, segments) in files.list().sorted(by: { $0.key.replica < $1.key.replica }) {
-            if let replica = running(owner, in: node) {
+            if let replica = running(owner, in: replicas) {
                 replica.step(.spill(.recovered(segments)))
                 account(replica.core.retention.spilledBytes, to: owner)
             } else {
                 thread.submit { [files] in files.removeAll(of: owner) }
             }
         }
-        enforceLimits(on: disk, of: node)
+        enforceLimits(on: disk, of: replicas)
     }
 
-    /// Call every second. Also deletes the files of replicas that were removed or have stopped.
-    func enforceLimits(on disk: Disk, of node: NodeServer) {
-        // At shutdown all replicas stop, and the next process needs their files.
-        guard !node.isStopping else { return }
-        let shortfall = kept.isEmpty ? 0 : Self.snapshotShortfall(on: disk, of: node)
+    /// Call every second. Also deletes the files of replicas that were removed or have stopped, so it must not
+    /// be called at shutdown: the next process needs them.
+    func enforceLimits(on disk: Disk, of replicas: GroupReplicas) {
+        let shortfall = kept.isEmpty ? 0 : Self.snapshotShortfall(on: disk, of: replicas)
         // The largest gives way first.
         for (owner, _) in kept.sorted(by: {
             ($0.value, $0.key.replica) > ($1.value, $1.key.replica)
         }) {
-            if let replica = running(owner, in: node) {
+            if let replica = running(owner, in: replicas) {
                 updateLimit(of: replica, shortfall: shortfall)
             } else {
                 account(0, to: owner)
                 thread.submit { [files] in files.removeAll(of: owner) }
             }
         }
-        for replica in node.replicas.elements
+        for replica in replicas.elements
         where replica.disk === disk && replica.core.retention.bytesMax == nil {
             updateLimit(of: replica)
         }
@@ -138,7 +137,7 @@ final class LogSpills {
                 replica.disk.scheduler.didCatchUp(bytes: bytes)
                 replica.step(.spill(.read(request, entries)))
             case .failure(let error) where error.fault?.isPassing == true:
-                replica.node.loop.schedule(after: .milliseconds(100)) { [weak replica] in
+                replica.context.loop.schedule(after: .milliseconds(100)) { [weak replica] in
                     replica?.step(.spill(.read(request, [])))
                 }
             case .failure(let error): discardFiles(of: replica, after: error)
@@ -148,7 +147,7 @@ final class LogSpills {
 
     private func discardFiles(of replica: GroupReplica, after error: DatabaseError) {
         if replica.core.retention.spilledBytes > 0 {
-            replica.node.log.warning(
+            replica.context.log.warning(
                 "discarding log entries kept on disk for lagging followers: a follower that"
                     + " needs them will get a snapshot",
                 [LogField("group", replica.group), LogField("reason", error.message)])
@@ -157,8 +156,8 @@ final class LogSpills {
     }
 
     /// The fewest bytes that would let a waiting snapshot start; 0 if none waits.
-    private static func snapshotShortfall(on disk: Disk, of node: NodeServer) -> UInt64 {
-        let missing = node.replicas.elements.compactMap { replica -> UInt64? in
+    private static func snapshotShortfall(on disk: Disk, of replicas: GroupReplicas) -> UInt64 {
+        let missing = replicas.elements.compactMap { replica -> UInt64? in
             guard replica.disk === disk, let shortage = replica.fills.space.shortage else {
                 return nil
             }
@@ -168,10 +167,10 @@ final class LogSpills {
     }
 
     private func updateLimit(of replica: GroupReplica, shortfall: UInt64 = 0) {
-        guard replica.isLed, replica.node.level >= .bulkTransfers else { return }
+        guard replica.isLed, replica.context.level >= .bulkTransfers else { return }
         let (size, store) = (replica.disk.size, replica.store)
         let budget = SpillBudget(
-            configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.node.settings.spillBytes,
+            configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.context.settings.spillBytes,
             used: keptBytes, totalBytes: size.totalBytes, freeBytes: size.freeBytes,
             shortfall: shortfall)
         let limit = budget.limit(kept: replica.core.retention.spilledBytes) {
@@ -181,8 +180,8 @@ final class LogSpills {
         if limit != replica.core.retention.bytesMax { replica.step(.spill(.limit(bytes: limit))) }
     }
 
-    private func running(_ owner: Owner, in node: NodeServer) -> GroupReplica? {
-        guard let replica = node.replicas[owner.group], replica.id == owner.replica,
+    private func running(_ owner: Owner, in replicas: GroupReplicas) -> GroupReplica? {
+        guard let replica = replicas[owner.group], replica.id == owner.replica,
             replica.disk.spills === self, !replica.isFailed
         else { return nil }
         return replica

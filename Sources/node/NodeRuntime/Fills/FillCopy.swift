@@ -32,7 +32,11 @@ final class FillCopy {
     let store: StoreID
     let file: FillProgressFile
     private(set) var plan: FillPlan<RecordBlock>
-    private unowned let replica: GroupReplica
+    private let context: NodeContext
+    private let transfers: Transfers
+    /// The store that the replica uses until this one is installed.
+    private let current: ReplicaStore
+    private let disk: Disk
     /// Asked before each pull. Nil pauses the copy until `proceed`.
     private let allowance: () -> Allowance?
     private let didEnd: (Outcome) -> Void
@@ -48,17 +52,20 @@ final class FillCopy {
     private var warningDue = Instant.origin
 
     init(
-        for replica: GroupReplica, into store: StoreID, from progress: FillProgress,
+        replacing current: ReplicaStore, on disk: Disk, into store: StoreID,
+        from progress: FillProgress, _ context: NodeContext, transfers: Transfers,
         allowance: @escaping () -> Allowance?, didEnd: @escaping (Outcome) -> Void
     ) {
-        self.replica = replica
+        (self.current, self.disk, self.context, self.transfers) = (
+            current, disk, context, transfers
+        )
         self.store = store
         self.allowance = allowance
         self.didEnd = didEnd
         resumedWithout = progress.missing
         file = FillProgressFile(
-            replica.group, replica.id, disk: replica.disk.path, engine: replica.store.engineKind)
-        plan = FillPlan(resuming: progress, now: replica.node.now)
+            current.group, current.replica, disk: disk.path, engine: current.engineKind)
+        plan = FillPlan(resuming: progress, now: context.now)
     }
 
     /// Final. Nothing calls back afterwards.
@@ -78,7 +85,7 @@ final class FillCopy {
             } else if plan.expectsChanges {
                 startPull(bytesMax: Self.changesBytesMax)
             } else {
-                request = replica.disk.scheduler.request(.repair) { [weak self] grant in
+                request = disk.scheduler.request(.repair) { [weak self] grant in
                     self?.request = nil
                     self?.startPull(bytesMax: grant.bytes)
                 }
@@ -95,7 +102,7 @@ final class FillCopy {
     // MARK: Pulling
 
     private func startPull(bytesMax: Int) {
-        let began = replica.node.now
+        let began = context.now
         guard let allowed = allowance() else { return plan.closeSlice() }
         if exchange(&term, with: allowed.term) != allowed.term { sources = FillSources() }
         guard
@@ -104,20 +111,20 @@ final class FillCopy {
                 avoidsLeader: allowed.avoidsLeader, now: began)
         else { return plan.closeSlice() }
         let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.fillCount)
-        let query = plan.query(for: replica.id, floor: allowed.floor, now: began)
-        pull = replica.node.transfers.pull(
-            .replica, of: replica.group, query: query.encoded(), bytesMax: min(bytesMax, share),
-            from: source, into: replica.disk
+        let query = plan.query(for: current.replica, floor: allowed.floor, now: began)
+        pull = transfers.pull(
+            .replica, of: current.group, query: query.encoded(), bytesMax: min(bytesMax, share),
+            from: source, into: disk
         ) { [weak self] result in
             guard let self else { return }
             pull = nil
             let kind = receive(
-                result, from: source, sliceBytesMax: min(share, replica.node.limits.sliceBytesMax))
-            let now = replica.node.now
+                result, from: source, sliceBytesMax: min(share, context.limits.sliceBytesMax))
+            let now = context.now
             if kind == .scan || kind == .changes {
                 sources.didSucceed(source)
             } else {
-                replica.disk.scheduler.charge(.repair, bytes: 0)
+                disk.scheduler.charge(.repair, bytes: 0)
                 sources.didFail(source, after: now - began, now: now)
             }
             if kind == .cannotContinue, source == allowed.sources.last,
@@ -137,7 +144,7 @@ final class FillCopy {
     private func receive(
         _ result: Result<Pulled, DatabaseError>, from source: NodeID, sliceBytesMax: Int
     ) -> FillAnswer.Kind? {
-        let (node, scheduler) = (replica.node, replica.disk.scheduler)
+        let scheduler = disk.scheduler
         do throws(DatabaseError) {
             let pulled = try result.get()
             let answer = try FillAnswer.decode(pulled.summary)
@@ -148,7 +155,7 @@ final class FillCopy {
                     .malformed, "invalid snapshot: it contains keys that belong to no table")
             }
             let (bytes, isScan) = (pulled.byteCount, answer.kind == .scan)
-            node.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
+            context.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
             scheduler.charge(
                 .repair, bytes: isScan ? bytes : 0,
                 records: pulled.blocks.reduce(0) { $0 + $1.count }, peer: pulled.load)
@@ -158,15 +165,15 @@ final class FillCopy {
                 : Self.changesBytesMax
             plan.receive(
                 answer, blocks: pulled.blocks, byteCount: bytes,
-                sliceBytes: min(sliceBytes, sliceBytesMax), now: node.now)
+                sliceBytes: min(sliceBytes, sliceBytesMax), now: context.now)
             return answer.kind
         } catch {
-            guard warningDue <= node.now else { return nil }
-            warningDue = node.now + .seconds(30)
-            node.log.notice(
+            guard warningDue <= context.now else { return nil }
+            warningDue = context.now + .seconds(30)
+            context.log.notice(
                 "cannot fetch snapshot data from a source replica; retrying",
                 [
-                    LogField("group", replica.group), LogField("source", source),
+                    LogField("group", current.group), LogField("source", source),
                     LogField("reason", error.message),
                 ])
             return nil
@@ -176,11 +183,11 @@ final class FillCopy {
     // MARK: Writing
 
     private func start(_ next: FillPlan<RecordBlock>.Step) {
-        let (store, file, disk) = (store, file, replica.disk)
+        let (store, file, disk) = (self.store, self.file, self.disk)
         switch next {
         case .store(let progress):
             step = TransferTask()
-            replica.node.surveys.fetch(on: disk.transferThreads.writer) {
+            context.jobs.fetch(on: disk.transferThreads.writer) {
                 Result { () throws(DatabaseError) in try file.write(progress, of: store) }
             } then: { [weak self] (result: Result<Void, DatabaseError>) in
                 guard let self, !isStopped else { return }
@@ -190,14 +197,14 @@ final class FillCopy {
             }
         case .ingest(let cleared, let blocks):
             let (ranges, kind) = (
-                cleared.ranges.map { $0.inStore(store) }, replica.store.engineKind
+                cleared.ranges.map { $0.inStore(store) }, current.engineKind
             )
             let slice = Slice(
                 prefix: StorageLayout.range(store).start, cleared: ranges, blocks: blocks)
             // What a restart left in the missing ranges is not worth compacting the slices that follow.
             let freed = cleared == resumedWithout ? [] : ranges
-            step = replica.node.transfers.ingest(
-                slice, into: replica.store.engine, on: disk,
+            step = transfers.ingest(
+                slice, into: current.engine, on: disk,
                 then: { [weak self] error in
                     for range in freed where error == nil { disk.reclaim(range, of: kind) }
                     self?.didFinishStep(error)

@@ -16,29 +16,40 @@ final class FillLeader {
         var bytes = CopiedBytes.ofSnapshot
     }
 
-    private unowned let replica: GroupReplica
+    private unowned let replica: any SnapshotSending
+    private let context: NodeContext
+    private let sizes: ShardSurvey
+    private unowned let notices: any FillNoticeSender
     private var orders: [ReplicaID: Order] = [:]
     private var heldUntil: [ReplicaID: Instant] = [:]
     private var turns = ResyncTurns()
 
-    init(_ replica: GroupReplica) { self.replica = replica }
+    init(
+        _ replica: any SnapshotSending, _ context: NodeContext, sizes: ShardSurvey,
+        notices: any FillNoticeSender
+    ) {
+        self.replica = replica
+        self.context = context
+        self.sizes = sizes
+        self.notices = notices
+    }
 
     var count: Int { orders.count }
 
     func progressBytes(of target: ReplicaID) -> UInt64? { orders[target]?.bytes.total }
 
     func hold(_ target: ReplicaID) {
-        let now = replica.node.now
+        let now = context.now
         heldUntil = heldUntil.filter { $0.value > now }
         heldUntil[target] = now + NodeCommand.holdTime
         renew(target)
     }
 
-    func isHeld(_ target: ReplicaID) -> Bool { replica.node.now < heldUntil[target] ?? .origin }
+    func isHeld(_ target: ReplicaID) -> Bool { context.now < heldUntil[target] ?? .origin }
 
     func start(_ target: ReplicaID) {
-        var order = Order(heard: replica.node.now)
-        order.lease.id = replica.node.random.next()
+        var order = Order(heard: context.now)
+        order.lease.id = context.random.next()
         order.lease.leader = replica.id
         order.lease.term = replica.core.term
         order.lease.floor = replica.store.state.applied.index
@@ -46,7 +57,7 @@ final class FillLeader {
             replica.logSnapshotStart(to: target, at: order.lease.floor)
         }
         // Ahead of later commits on the same connections, so that all journals begin before the first view.
-        replica.fills.tellMembers(.keepJournal(after: .none), about: target)
+        notices.tellMembers(.keepJournal(after: .none), about: target)
         renew(target)
     }
 
@@ -57,14 +68,14 @@ final class FillLeader {
         update(&lease, for: target)
         let isAdmitted = turns.admit(
             target, in: replica.core.membership, hasMajority: lease.hasMajority,
-            now: replica.node.now)
+            now: context.now)
         if isAdmitted { replica.step(.snapshotRequested(by: target)) }
     }
 
     func didProgress(_ target: ReplicaID, lease: UInt64, view: LogIndex, bytes: UInt64) {
         guard var order = orders[target], order.lease.id == lease else { return }
-        if order.bytes.update(to: bytes) { replica.node.controllers.reportSoon() }
-        order.heard = replica.node.now
+        if order.bytes.update(to: bytes) { context.reportSoon() }
+        order.heard = context.now
         orders[target] = order
         let index = min(max(view, order.lease.floor), replica.core.commit)
         replica.step(.snapshotAdvanced(to: target, index: index))
@@ -83,7 +94,7 @@ final class FillLeader {
             guard let follower = replica.core.progress.first(where: { $0.member.replica == target })
             else {
                 end(target, failure: "the follower has left the group")
-                replica.fills.tellMembers(.releaseJournal, about: target)
+                notices.tellMembers(.releaseJournal, about: target)
                 continue
             }
             if follower.state != .snapshot {
@@ -103,14 +114,14 @@ final class FillLeader {
 
     private func end(_ target: ReplicaID, at position: LogPosition = .init(), failure: String?) {
         guard let order = orders.removeValue(forKey: target) else { return }
-        if failure == nil { replica.fills.tellMembers(.releaseJournal, about: target) }
+        if failure == nil { notices.tellMembers(.releaseJournal, about: target) }
         replica.snapshotEnded(
             to: target, at: position, bytes: order.bytes.total ?? 0, failure: failure)
     }
 
     private func renew(_ target: ReplicaID) {
         guard var order = orders[target], replica.isLeader else { return }
-        let now = replica.node.now
+        let now = context.now
         update(&order.lease, for: target)
         order.lease.isPaused = isHeld(target)
         if order.sizeDue <= now {
@@ -118,11 +129,11 @@ final class FillLeader {
             order.sizeDue = now + Self.sizeInterval
         }
         orders[target] = order
-        replica.fills.send(.lease(order.lease), about: target, to: replica.nodeOf(target))
+        notices.send(.lease(order.lease), about: target, to: replica.nodeOf(target))
     }
 
     private func update(_ lease: inout FillLease, for target: ReplicaID) {
-        let now = replica.node.now
+        let now = context.now
         let replicating = replica.core.progress.compactMap { follower -> FillLease.Follower? in
             guard follower.state == .replicate, follower.member.replica != target,
                 let heard = follower.acknowledgedAt
@@ -139,10 +150,10 @@ final class FillLeader {
     /// The lower of two estimates: the survey ignores compression, and the engine counts overwritten records.
     private var groupSize: (UInt64, isComplete: Bool) {
         let shards = replica.store.state.shards.elements
-        let counted = shards.compactMap { replica.node.survey.reports[$0.shard.id]?.bytes }
+        let counted = shards.compactMap { sizes.reports[$0.shard.id]?.bytes }
         let (sum, stored) = (counted.reduce(0, +), replica.store.estimatedDiskBytes)
         if let stored { return (counted.count == shards.count ? min(sum, stored) : stored, true) }
-        let reports = replica.node.survey.reports
+        let reports = sizes.reports
         return (sum, shards.allSatisfy { $0.phase != .owned || reports[$0.shard.id] != nil })
     }
 }

@@ -34,39 +34,41 @@ final class FillSource {
         }
     }
 
-    private unowned let replica: GroupReplica
+    private let context: NodeContext
+    private let store: ReplicaStore
+    private let disk: Disk
     private var readers = JournalReaders()
     /// Of targets that are settling.
     private var kept: [ReplicaID: (view: StoreView, usedAt: Instant)] = [:]
     private var revocation = Revocation()
     private var checkpointAt = Instant.distantFuture
 
-    init(_ replica: GroupReplica) {
-        self.replica = replica
-        if replica.store.journal != nil { readers.didRecoverJournal(now: replica.node.now) }
+    init(of store: ReplicaStore, on disk: Disk, _ context: NodeContext) {
+        (self.store, self.disk, self.context) = (store, disk, context)
+        if store.journal != nil { readers.didRecoverJournal(now: context.now) }
     }
 
-    var isIdle: Bool { readers.isEmpty && kept.isEmpty && replica.store.journal == nil }
+    var isIdle: Bool { readers.isEmpty && kept.isEmpty && store.journal == nil }
 
     func open(_ query: FillQuery) throws(DatabaseError) -> any BlockSource {
         keepJournal(after: .none, for: query.target)
         let view = try StoreView.answering(
-            query, from: replica.store, kept: kept[query.target]?.view)
-        kept[query.target] = query.progress.isSettling ? (view, replica.node.now) : nil
+            query, from: store, kept: kept[query.target]?.view)
+        kept[query.target] = query.progress.isSettling ? (view, context.now) : nil
         return Pull(
             view: view, query: query, revocation: revocation,
-            sentBytes: replica.node.metrics.snapshotBytesSent)
+            sentBytes: context.metrics.snapshotBytesSent)
     }
 
     func keepJournal(after position: LogIndex, for target: ReplicaID) {
-        let (store, now) = (replica.store, replica.node.now)
+        let now = context.now
         readers.retain(after: position, for: target, now: now)
         guard store.journal == nil else { return }
         do throws(DatabaseError) {
             store.journal = try ChangeJournal(starting: store.id, in: store.engine)
             checkpointAt = now + Self.checkpointAfter
         } catch {
-            replica.disk.report(error)
+            disk.report(error)
         }
     }
 
@@ -82,20 +84,19 @@ final class FillSource {
         kept = [:]
     }
 
-    func tick(_ now: Instant) {
-        let (store, disk) = (replica.store, replica.disk)
+    func tick(_ now: Instant, membership: Membership) {
         kept = kept.filter { now - $0.value.usedAt < FillLease.duration }
-        readers.expire(replica.core.membership, now: now)
+        readers.expire(membership, now: now)
         guard let journal = store.journal else { return }
         // Above what is written between two rounds of changes, unless the disk has no room even for that.
         let share = disk.lackOfRoom == nil ? disk.size.totalBytes / 20 : 0
         let bytesMax: UInt64 = disk.isSpent ? 4 << 20 : max(64 << 20, share)
         let isTooLarge = journal.untrimmedBytes > bytesMax
         if isTooLarge {
-            replica.node.log.warning(
+            context.log.warning(
                 "change journal dropped because disk space is low: a snapshot transfer in"
                     + " progress may have to restart",
-                [LogField("group", replica.group), LogField("bytes", journal.untrimmedBytes)])
+                [LogField("group", store.group), LogField("bytes", journal.untrimmedBytes)])
         }
         do throws(DatabaseError) {
             if readers.isEmpty || isTooLarge {

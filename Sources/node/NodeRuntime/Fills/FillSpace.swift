@@ -8,7 +8,10 @@ import StorageAPI
 import SystemdSupport
 
 final class FillSpace {
-    private unowned let replica: GroupReplica
+    private unowned let replica: any SnapshotReceiving
+    private let context: NodeContext
+    /// Returns the `claimedBytes` of the other replicas on the disk.
+    private let otherClaims: () -> [UInt64]
     private var admission = FillAdmission()
     private var measurement: StoreMeasurement?
     /// Copies that have room on this disk, including this one.
@@ -16,7 +19,14 @@ final class FillSpace {
     /// The replica must take no entries and no votes meanwhile.
     private(set) var isDroppingRecords = false
 
-    init(_ replica: GroupReplica) { self.replica = replica }
+    init(
+        _ replica: any SnapshotReceiving, _ context: NodeContext,
+        otherClaims: @escaping () -> [UInt64]
+    ) {
+        self.replica = replica
+        self.context = context
+        self.otherClaims = otherClaims
+    }
 
     /// While the copy does not fit.
     var shortage: SpaceShortage? { admission.shortage }
@@ -24,13 +34,14 @@ final class FillSpace {
     /// Between two reviews a fast copy can use up a small disk.
     var allowsPull: Bool { admission.claimedBytes > 0 && room.availableBytes > 0 }
 
+    var claimedBytes: UInt64 { admission.claimedBytes }
+
     func release() { (admission, measurement) = (FillAdmission(), nil) }
 
     /// Called with each lease, so that its word about the majority is fresh.
     func review(_ lease: FillLease, for copy: FillCopy) {
-        let (node, disk) = (replica.node, replica.disk)
-        let claims = node.replicas.elements.filter { $0.disk === disk && $0 !== replica }
-            .map(\.fills.space.admission.claimedBytes).filter { $0 > 0 }
+        let disk = replica.disk
+        let claims = otherClaims().filter { $0 > 0 }
         fillCount = claims.count + 1
         let wasShort = shortage != nil
         var room = room
@@ -38,9 +49,9 @@ final class FillSpace {
         let stored = replica.store.engine.estimatedBytes(in: [StorageLayout.records(copy.store)])
         admission.review(
             lease, room: room, copiedBytes: stored?.first ?? copy.plan.pulled.bytes,
-            otherClaims: claims.reduce(0, +), now: node.now)
+            otherClaims: claims.reduce(0, +), now: context.now)
         if let shortage, !wasShort {
-            node.log.warning(
+            context.log.warning(
                 "not enough free space: an incoming snapshot does not fit on the disk",
                 [
                     LogField("group", replica.group), LogField("path", disk.path),
@@ -72,7 +83,9 @@ final class FillSpace {
         guard store.state.shards.count > 0, store.garbage.isEmpty, !replica.disk.logTrims.isAwaited
         else { return 0 }
         if let estimate = store.estimatedDiskBytes { return estimate }
-        if measurement?.store != store.id { measurement = StoreMeasurement(replica) }
+        if measurement?.store != store.id {
+            measurement = StoreMeasurement(of: store, on: replica.disk, jobs: context.jobs)
+        }
         return measurement?.bytes ?? 0
     }
 
@@ -82,18 +95,15 @@ final class FillSpace {
         let (store, disk) = (replica.store, replica.disk)
         let (last, membership) = (replica.core.lastPosition, replica.core.membership)
         let owed = replica.core.owesEntries ? replica.core.owed ?? last : last
-        replica.node.log.warning(
+        context.log.warning(
             "dropping the replica's outdated records to make room for a snapshot",
             [LogField("group", replica.group), LogField("path", disk.path)])
         disk.makeRoomForDeletion()
-        let empty = StoreContents(
-            id: disk.allocateStore(), state: GroupState(membership: membership))
+        let empty = disk.allocateStore()
         do throws(DatabaseError) {
             try store.noteOwed(owed)
-            try replica.switchStore(to: empty) { [unowned self] in
+            try replica.dropRecords(of: membership, in: empty) { [unowned self] in
                 isDroppingRecords = false
-                replica.backlog.removeAll()
-                replica.step(.recordsDropped(membership))
             }
             (isDroppingRecords, measurement) = (true, nil)
         } catch {

@@ -17,7 +17,10 @@ final class FillTarget {
     let space: FillSpace
     /// See `FillSources.candidates`.
     var trusted: [NodeID] = []
-    private unowned let replica: GroupReplica
+    private unowned let replica: any SnapshotReceiving
+    private let context: NodeContext
+    private let transfers: Transfers
+    private unowned let notices: any FillNoticeSender
     private var copy: FillCopy?
     /// Of `copy`.
     private var phase = Phase.copying
@@ -26,13 +29,19 @@ final class FillTarget {
         didSet {
             guard (order.current == nil) != (oldValue.current == nil) else { return }
             if order.current == nil { space.release() }
-            replica.node.controllers.reportSoon()
+            context.reportSoon()
         }
     }
 
-    init(_ replica: GroupReplica) {
+    init(
+        _ replica: any SnapshotReceiving, _ context: NodeContext, transfers: Transfers,
+        notices: any FillNoticeSender, space: FillSpace
+    ) {
+        self.space = space
         self.replica = replica
-        space = FillSpace(replica)
+        self.context = context
+        self.transfers = transfers
+        self.notices = notices
     }
 
     var isIdle: Bool { copy == nil && order.current == nil }
@@ -44,7 +53,8 @@ final class FillTarget {
     func begin(into store: StoreID, from progress: FillProgress) {
         (phase, hasLoggedStart) = (.copying, false)
         copy = FillCopy(
-            for: replica, into: store, from: progress,
+            replacing: replica.store, on: replica.disk, into: store, from: progress, context,
+            transfers: transfers,
             allowance: { [unowned self] in allowance },
             didEnd: { [unowned self] outcome in
                 switch outcome {
@@ -63,7 +73,7 @@ final class FillTarget {
     /// The replica was removed, with the copy's store.
     func didRemoveReplica() {
         guard let file = copy?.file else { return }
-        replica.node.surveys.run(on: replica.disk.transferThreads.reader) {
+        context.jobs.run(on: replica.disk.transferThreads.reader) {
             // No start reads the file of a removed replica.
             try? file.remove()
         } then: {
@@ -78,8 +88,7 @@ final class FillTarget {
     }
 
     func receive(_ lease: FillLease, from leader: NodeID) {
-        if let position = order.receive(lease, from: leader, usable: usable, now: replica.node.now)
-        {
+        if let position = order.receive(lease, from: leader, usable: usable, now: context.now) {
             return send(.done(lease: lease.id, position: position), to: leader)
         }
         if !replica.isInstallingSnapshot { proceed(under: lease) }
@@ -87,13 +96,13 @@ final class FillTarget {
     }
 
     private func proceed(under lease: FillLease) {
-        replica.dropPushedSnapshot()
+        replica.pushedSnapshots?.drop()
         if copy == nil { begin(into: replica.disk.allocateStore(), from: FillProgress()) }
         guard case .copying = phase, let copy else { return }
         space.review(lease, for: copy)
         let applied = replica.store.state.applied
         if replica.store.isSuspect, space.shortage != nil,
-            order.postponeResync(applied: applied.index, now: replica.node.now)
+            order.postponeResync(applied: applied.index, now: context.now)
         {
             finish(at: applied)
             return discard(
@@ -103,7 +112,7 @@ final class FillTarget {
         }
         if !hasLoggedStart, allowance != nil {
             hasLoggedStart = true
-            replica.node.log.notice(
+            context.log.notice(
                 "receiving a snapshot",
                 [
                     LogField("group", replica.group), LogField("index", lease.floor),
@@ -126,7 +135,7 @@ final class FillTarget {
     }
 
     private func send(_ notice: FillNotice, to node: NodeID) {
-        replica.fills.send(notice, about: replica.id, to: node)
+        notices.send(notice, about: replica.id, to: node)
     }
 
     private var allowance: FillCopy.Allowance? {
@@ -134,7 +143,7 @@ final class FillTarget {
             !lease.isPaused,
             space.allowsPull, !replica.isInstallingSnapshot
         else { return nil }
-        let (nodes, own) = (replica.node.cluster.map.nodes, replica.node.cluster.node)
+        let (nodes, own) = (context.cluster.map.nodes, context.cluster.node)
         let isVoter = replica.core.membership.isVoter(replica.id)
         let sources = FillSources.candidates(
             leader: leader, followers: lease.followers,
@@ -194,8 +203,8 @@ final class FillTarget {
 
     private func discard(because reason: String) {
         copy?.stop()
-        replica.node.metrics.snapshotsNotReceived.increment()
-        replica.node.log.notice(
+        context.metrics.snapshotsNotReceived.increment()
+        context.log.notice(
             "snapshot discarded", [LogField("group", replica.group), LogField("reason", reason)])
         removeFile(isInstalled: false)
     }
@@ -204,7 +213,7 @@ final class FillTarget {
         guard let file = copy?.file, let store else { return }
         phase = .removingFile(isInstalled: isInstalled, isUnderWay: true)
         // The writer thread may be waiting for the room that this frees.
-        replica.node.surveys.fetch(on: replica.disk.transferThreads.reader) {
+        context.jobs.fetch(on: replica.disk.transferThreads.reader) {
             Result { () throws(DatabaseError) in try file.remove() }
         } then: { [weak self] (result: Result<Void, DatabaseError>) in
             guard let self, !replica.isFailed else { return }
@@ -213,7 +222,7 @@ final class FillTarget {
                 return replica.disk.report(error)
             }
             copy = nil
-            replica.fills.tellMembers(.releaseJournal, about: replica.id)
+            notices.tellMembers(.releaseJournal, about: replica.id)
             if !isInstalled { replica.discardSnapshot(in: store) }
         }
     }

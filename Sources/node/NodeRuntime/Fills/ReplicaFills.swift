@@ -6,22 +6,38 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 
+/// Delivers notices about the snapshot of `member`, also to this node.
+protocol FillNoticeSender: AnyObject {
+    func send(_ notice: FillNotice, about member: ReplicaID, to node: NodeID?)
+    func tellMembers(_ notice: FillNotice, about member: ReplicaID)
+}
+
 /// Routes notices and time to the roles. Its timer runs only while one of them has work.
-final class ReplicaFills: TransferParty {
-    private unowned let replica: GroupReplica
-    private let leader: FillLeader
+final class ReplicaFills: TransferParty, FillNoticeSender {
+    let space: FillSpace
+    private unowned let replica: any SnapshotSending & SnapshotReceiving
+    private let context: NodeContext
+    private let transfers: Transfers
+    private let sizes: ShardSurvey
+    private lazy var leader = FillLeader(replica, context, sizes: sizes, notices: self)
+    private lazy var target = FillTarget(
+        replica, context, transfers: transfers, notices: self, space: space)
     private let source: FillSource
-    private let target: FillTarget
     private let resync: ResyncProposer
     private var timer: LoopTimer?
     private var requestDue = Instant.origin
 
-    init(_ replica: GroupReplica) {
-        self.replica = replica
-        leader = FillLeader(replica)
-        source = FillSource(replica)
-        target = FillTarget(replica)
-        resync = ResyncProposer(replica)
+    /// See `FillSpace` for `otherClaims`.
+    init(
+        _ replica: any SnapshotSending & SnapshotReceiving, _ context: NodeContext,
+        transfers: Transfers, sizes: ShardSurvey, otherClaims: @escaping () -> [UInt64]
+    ) {
+        (self.replica, self.context, self.transfers, self.sizes) = (
+            replica, context, transfers, sizes
+        )
+        space = FillSpace(replica, context, otherClaims: otherClaims)
+        source = FillSource(of: replica.store, on: replica.disk, context)
+        resync = ResyncProposer(replica, context)
     }
 
     deinit { timer?.cancel() }
@@ -47,10 +63,10 @@ final class ReplicaFills: TransferParty {
     // MARK: Leader
 
     /// These two include pushed snapshots.
-    var sendingCount: Int { leader.count + replica.snapshotSenders.count }
+    var sendingCount: Int { leader.count + (replica.pushedSnapshots?.sendingCount ?? 0) }
     func progressBytes(of member: ReplicaID) -> UInt64? {
         leader.progressBytes(of: member)
-            ?? replica.snapshotSenders[member].map { UInt64($0.progressBytes) }
+            ?? replica.pushedSnapshots?.progressBytes(of: member)
     }
 
     func start(for member: ReplicaID) {
@@ -65,12 +81,12 @@ final class ReplicaFills: TransferParty {
     // MARK: Target
 
     /// A fill or a pushed snapshot.
-    var isReceiving: Bool { orderedIn != nil || replica.snapshotReceiver != nil }
+    var isReceiving: Bool { orderedIn != nil || replica.pushedSnapshots?.store != nil }
     /// The term of the leader that has ordered a fill.
     var orderedIn: Term? { target.orderedIn }
     /// The store that is being filled.
     var store: StoreID? { target.store }
-    var space: FillSpace { target.space }
+
     var shortage: SpaceShortage? { space.shortage }
 
     /// The nodes that the controller has named as sources for this new replica.
@@ -78,7 +94,7 @@ final class ReplicaFills: TransferParty {
 
     /// For a follower that cannot use the log. The request may be lost: repeat it as often as convenient.
     func requestFill() {
-        let now = replica.node.now
+        let now = context.now
         guard requestDue <= now, !isReceiving, !replica.isLeader else { return }
         requestDue = now + .seconds(1)
         send(.request, about: replica.id, to: replica.nodeOf(replica.core.leader))
@@ -87,7 +103,7 @@ final class ReplicaFills: TransferParty {
     // MARK: Messages
 
     /// A node that reaches the level later than its peers joins in when they repeat themselves.
-    private var takesPart: Bool { replica.isLed && replica.node.level >= .bulkTransfers }
+    private var takesPart: Bool { replica.isLed && context.level >= .bulkTransfers }
 
     func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
         let query = try FillQuery.decode(query)
@@ -133,11 +149,11 @@ final class ReplicaFills: TransferParty {
     func send(_ notice: FillNotice, about member: ReplicaID, to node: NodeID?) {
         guard let node else { return }
         let bytes = notice.encoded(target: member)
-        if node == replica.node.cluster.node {
+        if node == context.cluster.node {
             // What was just encoded decodes.
             try? receive(notice: bytes, from: node)
         } else {
-            replica.node.transfers.notify(.replica, of: replica.group, at: node, bytes)
+            transfers.notify(.replica, of: replica.group, at: node, bytes)
         }
     }
 
@@ -152,16 +168,16 @@ final class ReplicaFills: TransferParty {
 
     private func startTimer() {
         guard timer == nil, !replica.isFailed else { return }
-        timer = replica.node.loop.schedule(
+        timer = context.loop.schedule(
             after: FillLease.interval, repeating: FillLease.interval
         ) { [weak self] in self?.tick() }
     }
 
     private func tick() {
-        let now = replica.node.now
+        let now = context.now
         leader.tick(now)
         target.tick(now)
-        source.tick(now)
+        source.tick(now, membership: replica.core.membership)
         resync.tick()
         if replica.needsResync, !replica.isLeader, now >= target.resyncDue {
             send(.resync, about: replica.id, to: replica.nodeOf(replica.core.leader))

@@ -9,28 +9,33 @@ final class ResyncProposer {
     /// A proposal may be lost. A second one only repeats work.
     private static let retryInterval = Nanoseconds.seconds(5)
 
-    private unowned let replica: GroupReplica
+    private unowned let replica: any HostedReplica
+    private let context: NodeContext
     private var notBefore = Instant.origin
 
-    init(_ replica: GroupReplica) { self.replica = replica }
+    init(_ replica: any HostedReplica, _ context: NodeContext) {
+        self.replica = replica
+        self.context = context
+    }
 
     private var isDue: Bool { replica.store.isSuspect && replica.mayCopy }
 
     func tick() {
-        guard isDue, replica.node.now >= notBefore else { return }
+        guard isDue, context.now >= notBefore else { return }
         notBefore = .distantFuture
         // A cancelled ingestion may still be writing. It must end before anybody copies these records.
         replica.disk.checkpoint(replica.store.engine) { [weak self] in
             guard let self else { return }
-            notBefore = replica.node.now + Self.retryInterval
+            notBefore = context.now + Self.retryInterval
             if isDue { propose() }
         }
     }
 
     private func propose() {
-        let (log, group) = (replica.node.log, LogField("group", replica.group))
+        let (log, group) = (context.log, LogField("group", replica.group))
         do throws(DatabaseError) {
-            try replica.enqueue(.resync(reference: replica.id), waiter: .noOne)
+            let command = LogCommand.resync(reference: replica.id)
+            try replica.enqueue(unawaited: command.encoded(for: replica.group, at: context.level))
             log.notice(
                 "replicas may differ after an unsafe quorum recovery: resynchronizing followers from the leader",
                 [group])

@@ -8,24 +8,26 @@ final class StoreMeasurement {
     let store: StoreID
     /// So far, and therefore a lower bound.
     private(set) var bytes: UInt64 = 0
-    private unowned let replica: GroupReplica
+    private let source: ReplicaStore
+    private let disk: Disk
+    private let jobs: Completions
 
-    init(_ replica: GroupReplica) {
-        self.replica = replica
-        store = replica.store.id
+    init(of source: ReplicaStore, on disk: Disk, jobs: Completions) {
+        (self.source, self.disk, self.jobs) = (source, disk, jobs)
+        store = source.id
         request(StorageLayout.records(store))
     }
 
     private func request(_ range: KeyRange) {
-        replica.disk.scheduler.request(.repair) { [weak self] grant in
+        disk.scheduler.request(.repair) { [weak self] grant in
             self?.measure(range, bytesMax: grant.bytes)
         }
     }
 
     private func measure(_ range: KeyRange, bytesMax: Int) {
-        let (disk, taken) = (replica.disk, replica.store)
+        let (disk, taken) = (disk, source)
         let view = Result { () throws(DatabaseError) in try StoreView(of: taken) }
-        replica.node.surveys.fetch(on: disk.transferThreads.reader) {
+        jobs.fetch(on: disk.transferThreads.reader) {
             Result { () throws(DatabaseError) in try Self.read(range, of: view.get(), bytesMax) }
         } then: { [weak self] (result: Result<(Int, Bytes?), DatabaseError>) in
             switch result {

@@ -5,6 +5,12 @@ import ReplicationCore
 import ShardCore
 import SystemdSupport
 
+/// What a handover needs of a replica whose next entry may have to wait.
+protocol HandoverReplica: HostedReplica {
+    var backlog: Backlog { get }
+    func applyLater(after delay: Nanoseconds)
+}
+
 /// Orders a replica's steps of a handover with those of the other group's replica on the same engine, its *neighbour*
 /// (docs/internals/migration.md#handovers).
 ///
@@ -24,7 +30,11 @@ final class Handovers {
         case refuse
     }
 
-    private unowned let replica: GroupReplica
+    private unowned let replica: any HandoverReplica
+    private let context: NodeContext
+    private let snapshots: ReplicaFills
+    /// Finds the handovers of this node's replica of a group.
+    private let find: (GroupID) -> Handovers?
     private var plan: Plan?
     private var wait: HandoverWait?
     private var firstRemovalRequest: Instant?
@@ -33,10 +43,20 @@ final class Handovers {
     /// This replica cannot apply a step that its group has committed, and so needs a snapshot.
     private(set) var isStranded = false
 
-    init(_ replica: GroupReplica) { self.replica = replica }
+    init(
+        _ replica: any HandoverReplica, _ context: NodeContext, snapshots: ReplicaFills,
+        find: @escaping (GroupID) -> Handovers?
+    ) {
+        self.replica = replica
+        self.context = context
+        self.snapshots = snapshots
+        self.find = find
+    }
 
-    private var node: NodeServer { replica.node }
     private var store: ReplicaStore { replica.store }
+
+    /// The replica will apply its next entries one by one, and not skip them by a snapshot.
+    private var isFollowingLog: Bool { !replica.isFailed && !snapshots.isReceiving }
 
     // MARK: Before the log
 
@@ -51,7 +71,7 @@ final class Handovers {
     func check(_ shard: ShardID, at epoch: Epoch, from source: GroupID) throws(DatabaseError) {
         guard !store.state.hasPassed(epoch, of: shard) else { return }
         // Such a replica may skip the takeover, and its neighbour would then drop the records.
-        guard wait == nil, !replica.needsResync, replica.isFollowingLog else {
+        guard wait == nil, !store.isSuspect, !isStranded, isFollowingLog else {
             throw DatabaseError(.unavailable, "the replica of group \(replica.group) is behind")
         }
         switch try readiness(of: shard, at: epoch, in: source) {
@@ -69,9 +89,10 @@ final class Handovers {
     // MARK: Applying
 
     /// Call before each batch. Returns false if its first entry must wait, and then resumes applying later.
-    func prepareBatch() -> Bool {
+    /// `command` is the `handoverCommand` of that entry.
+    func prepareBatch(startingWith command: LogCommand?) -> Bool {
         plan = nil
-        if let command = replica.backlog.entries.first?.handoverCommand {
+        if let command {
             do throws(DatabaseError) {
                 plan = try makePlan(for: command)
             } catch {
@@ -124,13 +145,13 @@ final class Handovers {
         let readiness = try readiness(of: shard.id, at: shard.epoch, in: group)
         let source = neighbour(group)
         if readiness == .ready, let source { return .take(from: source.store) }
-        if readiness == .impossible || wait?.isOverdue(at: node.now) == true {
+        if readiness == .impossible || wait?.isOverdue(at: context.now) == true {
             strand(shard.id, "the records of a shard that was handed over are not on this disk")
         }
         guard isPastRecovery(), replica.isLeader else { return nil }
         guard let source else { return .refuse }
         // The source's log may hold acknowledged writes, which it applies only once its own group has a quorum.
-        let end = source.core.lastPosition.index
+        let end = source.replica.core.lastPosition.index
         sourceLogEnd = min(sourceLogEnd ?? end, end)
         if source.isFollowingLog, source.store.state.applied.index < sourceLogEnd ?? end {
             return nil
@@ -146,10 +167,10 @@ final class Handovers {
             return try store.hasGivenAway(held) ? .releaseEmpty : .plain
         }
         // Its turn for a resync may never come, and this group must not stop for it.
-        if wait?.isOverdue(at: node.now) == true, let target = neighbour(receiving: held),
-            target.handovers.isStranded
+        if wait?.isOverdue(at: context.now) == true, let target = neighbour(receiving: held),
+            target.isStranded
         {
-            target.fills.requestFill()
+            target.snapshots.requestFill()
         }
         guard isPastRecovery() else { return nil }
         if replica.isLeader { return .refuse }
@@ -161,9 +182,9 @@ final class Handovers {
     /// Whether an unsafe quorum recovery follows the waiting entry, and every survivor has had time to do better.
     private func isPastRecovery() -> Bool {
         if HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership) {
-            wait?.didSeeRecovery(at: node.now)
+            wait?.didSeeRecovery(at: context.now)
         }
-        return wait?.maySalvage(at: node.now) == true
+        return wait?.maySalvage(at: context.now) == true
     }
 
     private func takeOver(
@@ -188,7 +209,7 @@ final class Handovers {
 
     /// Makes the other replicas copy what this disk has.
     private func becomeSuspect(for command: LogCommand) {
-        node.log.warning(
+        context.log.warning(
             "an unsafe quorum recovery interrupted a handover: keeping the records on this disk",
             [LogField("group", replica.group), LogField("shard", command.shardID)])
         store.changes.contents.isSuspect = true
@@ -198,14 +219,14 @@ final class Handovers {
     private func strand(_ shard: ShardID, _ cause: String) {
         guard !isStranded else { return }
         isStranded = true
-        node.log.warning(
+        context.log.warning(
             "\(cause): the replica needs a snapshot",
             [LogField("group", replica.group), LogField("shard", shard)])
-        replica.fills.willNeedResync()
+        snapshots.willNeedResync()
     }
 
     private func keepWaiting() {
-        let now = node.now
+        let now = context.now
         var wait = self.wait ?? HandoverWait(since: now)
         if replica.isLeader, wait.shouldTransferLeadership(at: now),
             let successor = HandoverWait.successor(
@@ -215,8 +236,8 @@ final class Handovers {
         }
         self.wait = wait
         // A resync waits until the group has a majority without this replica. By now it has stopped appending anyway.
-        if isStranded, replica.backlog.byteCount > node.limits.backlogBytesMax {
-            replica.fills.requestFill()
+        if isStranded, replica.backlog.byteCount > context.limits.backlogBytesMax {
+            snapshots.requestFill()
         }
         replica.applyLater(after: wait.retryDelay(at: now))
     }
@@ -227,7 +248,7 @@ final class Handovers {
     /// one move at a time, so there is at most one.
     func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
         // An upgrade that is not finalized can be rolled back to a release that knows no exchanges.
-        guard !store.isSuspect, node.level >= .handovers else { return nil }
+        guard !store.isSuspect, context.level >= .handovers else { return nil }
         return try awaitedShards().first { state.shards[$0.shard.id] == $0 }?.shard
     }
 
@@ -235,9 +256,9 @@ final class Handovers {
     /// the neighbour may have been replaced too.
     func delaysRemoval() -> Bool {
         guard (try? awaitedShards())?.isEmpty == false else { return false }
-        let since = firstRemovalRequest ?? node.now
+        let since = firstRemovalRequest ?? context.now
         firstRemovalRequest = since
-        return node.now - since < HandoverWait.patience
+        return context.now - since < HandoverWait.patience
     }
 
     private func awaitedShards() throws(DatabaseError) -> [OwnedShard] {
@@ -257,11 +278,11 @@ final class Handovers {
 
     // MARK: The neighbour
 
-    private func neighbour(_ group: GroupID) -> GroupReplica? {
-        node.replicas[group].flatMap { $0.store.engine === store.engine ? $0 : nil }
+    private func neighbour(_ group: GroupID) -> Handovers? {
+        find(group).flatMap { $0.store.engine === store.engine ? $0 : nil }
     }
 
-    private func neighbour(receiving held: OwnedShard) -> GroupReplica? {
+    private func neighbour(receiving held: OwnedShard) -> Handovers? {
         guard case .fenced(let group, _, _) = held.phase else { return nil }
         return neighbour(group)
     }
@@ -283,10 +304,7 @@ final class Handovers {
     }
 }
 
-extension GroupReplica {
-    /// It will apply its next entries one by one, and not skip them by a snapshot.
-    fileprivate var isFollowingLog: Bool { !isFailed && !fills.isReceiving }
-}
+extension GroupReplica: HandoverReplica {}
 
 extension NodeServer {
     /// Responds to `NodeCommand.Action.checkHandover`.
@@ -311,10 +329,10 @@ extension NodeServer {
                 throw DatabaseError(.refused, "this node has no working replica of group \(target)")
             }
             try replica.handovers.check(shard, at: epoch, from: source)
-            finishCommand(waiter, error: nil)
+            controllers.finish(waiter, error: nil)
         } catch {
             guard error.code == .unavailable, now < deadline else {
-                return finishCommand(waiter, error: error)
+                return controllers.finish(waiter, error: error)
             }
             // A follower would otherwise wait for more entries before it applies the fence.
             replicas[source]?.markDirty()

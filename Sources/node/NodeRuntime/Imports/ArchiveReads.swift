@@ -23,8 +23,8 @@ final class ArchiveReads {
             var shard: ShardID
             var epoch: Epoch
             var source: ArchivedShard
-            /// Of the newest question; the answer to an older one would not be taken.
-            var token: UInt64 = 0
+            /// Receives the next chunk. Only the latest call of `ask` gets one.
+            var receive: (ArchivedShard.Chunk) -> Void = { _ in }
             var asked = Instant.origin
             var retries = BackupReadRetries()
 
@@ -42,26 +42,30 @@ final class ArchiveReads {
         init(_ thread: WorkerThread) { self.thread = thread }
     }
 
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
     private var readers: [Reader] = []
     let sources: ArchiveSources
 
-    init(_ node: NodeServer) {
-        self.node = node
-        sources = ArchiveSources(node)
+    init(_ context: NodeContext, replicas: any ReplicaLookup) {
+        self.context = context
+        self.replicas = replicas
+        sources = ArchiveSources(context)
     }
 
-    /// Carries out `NodeCommand.Action.readFrom`, and returns its outcome.
-    func order(_ shard: ShardID, from source: RestoreSource) -> DatabaseError? {
+    /// Carries out `NodeCommand.Action.readFrom`, and returns its outcome. `damage` describes an invalid record
+    /// that the caller has found in what was read.
+    func order(_ shard: ShardID, from source: RestoreSource, damage: String?) -> DatabaseError? {
         func failure(_ code: ErrorCode, _ cause: String) -> DatabaseError {
-            DatabaseError(code, "node \(node.settings.name) cannot restore the records: \(cause)")
+            DatabaseError(
+                code, "node \(context.settings.name) cannot restore the records: \(cause)")
         }
         do throws(DatabaseError) {
             try sources.order(shard, from: source)
         } catch {
             return failure(.unavailable, error.message)
         }
-        if let damage = node.refills.damage(of: shard) { return failure(.storageFailed, damage) }
+        if let damage { return failure(.storageFailed, damage) }
         guard let retries = retries(of: shard), !retries.problem.isEmpty else { return nil }
         return failure(retries.isPermanent ? .storageFailed : .unavailable, retries.problem)
     }
@@ -72,31 +76,30 @@ final class ArchiveReads {
 
     /// Why the shard's records cannot be read; empty if they can.
     func problem(of shard: ShardID) -> String {
-        guard node.settings.dataBackup != nil || node.level >= .backupDestinations else {
+        guard context.settings.dataBackup != nil || context.level >= .backupDestinations else {
             return
-                "node \(node.settings.name) cannot restore the records: backup.destination or data-backup.to is not set on it"
+                "node \(context.settings.name) cannot restore the records: backup.destination or data-backup.to is not set on it"
         }
         return retries(of: shard)?.problem ?? ""
     }
 
-    /// Has a chunk read, which then comes as the answer of another group does. To be asked again
-    /// until it came: all readers may have something to do. For quorum tables, and for all below
-    /// level 6.
+    /// Reads a chunk, for quorum tables and `ChunkedCopy`. Repeat the call until the chunk arrives, because all readers
+    /// may be busy.
     func ask(
         _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
-        bytesMax: UInt32, token: UInt64
+        bytesMax: UInt32, then receive: @escaping (ArchivedShard.Chunk) -> Void
     ) {
-        let now = node.now
+        let now = context.now
         guard let reader = reader(for: owned, of: group, records), let work = reader.work else {
             return
         }
-        reader.work?.token = token
+        reader.work?.receive = receive
         reader.work?.asked = now
         guard !reader.isBusy, now >= work.retries.notBefore else { return }
         reader.isBusy = true
         let source = work.source
         let bytesMax = Int(bytesMax)
-        node.surveys.run(on: reader.thread) {
+        context.jobs.run(on: reader.thread) {
             source.read(from: cursor, bytesMax: bytesMax)
         } then: { [unowned self] in
             reader.isBusy = false
@@ -121,19 +124,19 @@ final class ArchiveReads {
         guard let reader = reader(for: owned, of: group, records), let work = reader.work else {
             return nil
         }
-        reader.work?.asked = node.now
-        guard !reader.isBusy, node.now >= work.retries.notBefore else { return nil }
+        reader.work?.asked = context.now
+        guard !reader.isBusy, context.now >= work.retries.notBefore else { return nil }
         let (task, source, bytesMax) = (
             TransferTask(), work.source, min(bytesMax, Self.chunkBytesMax)
         )
         (reader.isBusy, reader.task) = (true, task)
-        node.surveys.fetch(on: reader.thread) { () -> Result<ShardBlocks, DatabaseError>? in
+        context.jobs.fetch(on: reader.thread) { () -> Result<ShardBlocks, DatabaseError>? in
             source.read(from: cursor, bytesMax: bytesMax)
             return source.take()?.map { ShardBlocks($0) }
         } then: { [unowned self] (result: Result<ShardBlocks, DatabaseError>?) in
             (reader.isBusy, reader.task) = (false, nil)
             guard !task.isCancelled else { return }
-            reader.work?.asked = node.now
+            reader.work?.asked = context.now
             if case .failure(let error) = result { wait(for: error, reader) }
             guard case .success(let pulled) = result else { return completion(nil) }
             reader.work?.retries = BackupReadRetries()
@@ -164,14 +167,14 @@ final class ArchiveReads {
             readers.append(Reader(thread))
         }
         guard let free = readers.first(where: { $0.work == nil && !$0.isBusy }) else { return nil }
-        let isForeign = records.cluster != node.cluster.identity.cluster
-        let isLed = node.replicas[group]?.isLed ?? true
+        let isForeign = records.cluster != context.cluster.identity.cluster
+        let isLed = replicas.replica(of: group)?.isLed ?? true
         let whole = owned.shard.range
         free.work = Reader.Work(
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
             source: ArchivedShard(
                 owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign,
-                allowsLargeFields: node.level >= .largeFields
+                allowsLargeFields: context.level >= .largeFields
             ) {
                 (range, poll) throws(DatabaseError) in
                 guard isLed else {
@@ -187,34 +190,28 @@ final class ArchiveReads {
         reader.work?.retries = BackupReadRetries()
         // If the last one cannot be logged it is read again.
         if chunk.to == nil { reader.work = nil }
-        guard node.replicas[work.group]?.isLed ?? true else {
-            return node.refills.take(chunk, of: work.shard)
-        }
-        var answer = ShardRecords(
-            target: work.group, token: work.token, to: chunk.to, records: chunk.records)
-        answer.strain = node.times.strain
-        node.receive(answer)
+        work.receive(chunk)
     }
 
     private func wait(for error: DatabaseError, _ reader: Reader) {
         guard var work = reader.work else { return }
         let isNew = work.retries.problem != error.message
-        work.retries.fail(error, now: node.now)
+        work.retries.fail(error, now: context.now)
         if isNew {
-            node.log.warning(
+            context.log.warning(
                 "a shard restore is delayed: cannot read from the backup yet",
                 [
                     LogField("shard", work.shard), LogField("group", work.group),
                     LogField("reason", error.message),
                 ])
-            node.controllers.reportSoon()
+            context.reportSoon()
         }
         reader.work = work
     }
 
     /// Called every second: readers that nobody asks are free for other shards.
     func tidy() {
-        let now = node.now
+        let now = context.now
         for reader in readers {
             guard let work = reader.work, now - work.asked >= Self.idleTime,
                 reader.task?.isCancelled ?? true

@@ -10,18 +10,20 @@ final class ArchiveSources {
     /// Orders hold secrets, so they expire unless the controller repeats them.
     private static let orderLifetime = Nanoseconds.seconds(60)
 
-    private unowned let node: NodeServer
+    private let context: NodeContext
     private var orders: [ShardID: (source: RestoreSource, at: Instant)] = [:]
     /// By `RestoreSource.identity`. `foreign` is nil for this cluster's own backup.
     private var opened: [RestoreSource: (listing: ArchiveListing, foreign: SourceBackup?)] = [:]
     private var probeJobs: BackgroundJobs?
     private var probed: [SourceBackup] = []
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext) {
+        self.context = context
+    }
 
     func order(_ shard: ShardID, from source: RestoreSource) throws(DatabaseError) {
         _ = try open(source)
-        orders[shard] = (source, node.now)
+        orders[shard] = (source, context.now)
         opened[source.identity]?.foreign?.renew(source.secrets.credentials)
     }
 
@@ -29,7 +31,8 @@ final class ArchiveSources {
     func listing(for shard: ShardID, of cluster: UInt64) -> ArchiveListing? {
         if let order = orders[shard] { return try? open(order.source) }
         // Below format version 6 there are no orders, and no other source than the destination.
-        guard cluster == node.cluster.identity.cluster || node.level < .backupDestinations else {
+        guard cluster == context.cluster.identity.cluster || context.level < .backupDestinations
+        else {
             return nil
         }
         return try? open(RestoreSource(cluster: cluster))
@@ -39,10 +42,11 @@ final class ArchiveSources {
         if let known = opened[source.identity] { return known.listing }
         let archive: DataArchive
         var foreign: SourceBackup?
-        if source.cluster == node.cluster.identity.cluster, let own = node.settings.dataBackup {
+        if source.cluster == context.cluster.identity.cluster, let own = context.settings.dataBackup
+        {
             archive = own.archive(of: source.cluster)
         } else {
-            let other = try SourceBackup(source, own: node.settings.dataBackup)
+            let other = try SourceBackup(source, own: context.settings.dataBackup)
             (archive, foreign) = (other.backup.archive(of: source.cluster), other)
         }
         let listing = ArchiveListing(
@@ -57,12 +61,12 @@ final class ArchiveSources {
     ) {
         let backup: SourceBackup
         do throws(DatabaseError) {
-            backup = try SourceBackup(source, own: node.settings.dataBackup)
+            backup = try SourceBackup(source, own: context.settings.dataBackup)
         } catch {
             return completion(error)
         }
         probed.append(backup)
-        probeJobs = probeJobs ?? BackgroundJobs(node.loop)
+        probeJobs = probeJobs ?? BackgroundJobs(context.loop)
         probeJobs?.run("restore-probe") { () throws(DatabaseError) in
             try backup.probe(object, of: source.cluster)
         } _: { [unowned self] result in
@@ -73,7 +77,7 @@ final class ArchiveSources {
 
     /// Returns the listings that are no longer needed, to be freed on another thread.
     func expire(isReading: Bool) -> [ArchiveListing] {
-        let now = node.now
+        let now = context.now
         orders = orders.filter { now - $0.value.at < Self.orderLifetime }
         guard !isReading else { return [] }
         // Listing another cluster's backup is expensive, so it is kept between its shards.

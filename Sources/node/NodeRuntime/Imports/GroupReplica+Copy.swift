@@ -8,7 +8,7 @@ import ShardCore
 import StorageAPI
 import WireProtocol
 
-extension GroupReplica {
+extension GroupReplica: ImportingReplica {
     // MARK: The copy
 
     /// Only the tick goes through all that waits: thousands of answers may come at once.
@@ -21,40 +21,10 @@ extension GroupReplica {
         continueCopies()
     }
 
-    var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
-
     /// Called every tick on the leader, and on every replica when a shard or a cursor has changed.
     func continueCopies() {
-        if node.level < .bulkTransfers { continueChunks() } else { copies.chunks.removeAll() }
+        if context.level < .bulkTransfers { continueChunkedCopy() } else { chunkedCopy = nil }
         shardTransfers.poll()
-    }
-
-    /// The cursor has passed these records.
-    func countCopied(bytes: UInt64, records: UInt64, of owned: OwnedShard) {
-        guard isLeader else { return }
-        var account = account(of: owned)
-        account.records += records
-        if account.bytes.add(bytes) { node.controllers.reportSoon() }
-        copies.accounts.set(account, for: owned.shard.id)
-    }
-
-    func isCopyHeld(of shard: ShardID) -> Bool {
-        node.now < copies.accounts[shard]?.heldUntil ?? .origin
-    }
-
-    private func account(of owned: OwnedShard) -> ShardCopies.Account {
-        if let known = copies.accounts[owned.shard.id], known.epoch == owned.shard.epoch {
-            return known
-        }
-        return ShardCopies.Account(epoch: owned.shard.epoch)
-    }
-
-    /// Lets the copy of a shard rest for a while; operations still fetch what they need.
-    func holdCopy(of shard: ShardID, for time: Nanoseconds = NodeCommand.holdTime) {
-        guard let owned = store.state.shards[shard] else { return }
-        var account = account(of: owned)
-        account.heldUntil = node.now + time
-        copies.accounts.set(account, for: shard)
     }
 
     /// Of every copy that this replica leads.
@@ -64,7 +34,7 @@ extension GroupReplica {
             guard let owned = store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase
             else { return nil }
-            let account = account(of: owned)
+            let account = importProgress.account(of: owned)
             // A verification must follow the `resync` that a suspect leader is about to log.
             var report = CopyReport(
                 shard: id, epoch: owned.shard.epoch, isWhole: cursor == nil && !store.isSuspect,
@@ -79,23 +49,23 @@ extension GroupReplica {
     }
 
     func ask(_ request: ShardReadRequest) {
-        let own = node.cluster.node
-        let others = (node.cluster.map.groups[request.source]?.placements ?? []).filter {
+        let own = context.cluster.node
+        let others = (context.cluster.map.groups[request.source]?.placements ?? []).filter {
             $0.node != own
         }
         let isHere =
-            node.replica(request.source)?.isFenced(request.shard, for: request.epoch) == true
+            node.replicas[request.source]?.isFenced(request.shard, for: request.epoch) == true
         let target = isHere || others.isEmpty ? own : others[copies.turn % others.count].node
         if target == own {
-            return node.receive(ShardRead(request: request, asker: target, came: node.now))
+            return node.shardReads.receive(
+                ShardRead(request: request, asker: target, came: context.now))
         }
-        node.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
+        context.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
     }
 
     func receive(_ answer: ShardRecords) {
-        if let place = copies.chunks.firstIndex(where: { $0.token == answer.token }) {
-            install(answer, place)
-        } else if let fetch = copies.fetches[answer.token] {
+        if chunkedCopy?.receive(answer) == true { return }
+        if let fetch = copies.fetches[answer.token] {
             resume(fetch, with: answer)
         } else if let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
         {
@@ -110,7 +80,7 @@ extension GroupReplica {
             return true
         }
         // Asked again, of another replica, once this one counts as silent.
-        copies.passOverReplica(asked: asked, now: node.now)
+        copies.passOverReplica(asked: asked, now: context.now)
         return false
     }
 
@@ -137,9 +107,17 @@ extension GroupReplica {
         }
         let key = StorageLayout.key(store.id, owned.shard.table, record.routedKey)
         let hash = key.withUnsafeBytes { stableHash($0) }
-        try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
-            try enqueue(bytes, keyHash: hash, waiter: .noOne)
+        try enqueue(unawaited: writer.bytes, keyHash: hash)
+    }
+
+    func enqueueSlice(_ command: Bytes) throws(DatabaseError) -> LogIndex {
+        // Counting as a full entry keeps it alone in one, where followers look for it.
+        let isQueued = command.withUnsafeBytes {
+            requests.write($0, keyHash: nil, .noOne, recordCount: RequestQueue.entryOperationsMax)
         }
+        guard isQueued else { throw queueIsFull() }
+        markDirty()
+        return lastQueuedEntry
     }
 
     // MARK: Operations that depend on the former owner
@@ -149,7 +127,8 @@ extension GroupReplica {
         abandonTransactions()
         let fetches = copies.fetches
         let pages = copies.pages
-        copies.grantRequest?.cancel()
+        chunkedCopy = nil
+        importProgress.reset()
         copies = ShardCopies()
         if isFailed { shardTransfers.reset() }
         for page in pages { answerNotLeader(page.waiter) }

@@ -24,22 +24,22 @@ extension GroupReplica {
                     ShardCopies.Page.Part(
                         request: ShardReadRequest(
                             source: source, target: group, shard: owned.shard.id,
-                            epoch: owned.shard.epoch, token: node.random.next(),
+                            epoch: owned.shard.epoch, token: context.random.next(),
                             from: range.start, to: range.end,
                             bytesMax: min(list.bytesMax, ShardCopies.pageBytesMax)),
-                        asked: node.now))
+                        asked: context.now))
             }
         }
         guard !asked.isEmpty else { return false }
         guard copies.pages.count < ShardCopies.waitingPagesMax else {
-            node.metrics.copyQueueFull.increment()
+            context.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
                 "too many list requests are waiting for shards that are being copied; retry later")
         }
         copies.pages.append(
             ShardCopies.Page(
-                operation, waiter, deadline: node.now + ShardCopies.operationWait, parts: asked))
+                operation, waiter, deadline: context.now + ShardCopies.operationWait, parts: asked))
         for part in asked { ask(part.request) }
         return true
     }
@@ -66,7 +66,7 @@ extension GroupReplica {
     private func finishList(
         _ operation: ClientOperation, _ page: ShardCopies.Page
     ) throws(DatabaseError) {
-        guard core.canServeReads(at: node.now) else { return answerNotLeader(page.waiter) }
+        guard core.canServeReads(at: context.now) else { return answerNotLeader(page.waiter) }
         var overlays: [Bytes: ShardRecords] = [:]
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
         for part in page.parts where store.state.shards[part.request.shard]?.isImporting == true {
@@ -80,7 +80,7 @@ extension GroupReplica {
         let expired = copies.pages.filter { $0.deadline <= now }
         copies.pages.removeAll { $0.deadline <= now }
         for page in expired {
-            node.answer(
+            node.responder.answer(
                 page.waiter,
                 error: DatabaseError(
                     .unavailable, "the source group of a moving shard does not respond"))

@@ -21,7 +21,7 @@ extension GroupReplica {
         func note(_ need: WaitingTransactions.Need, in owned: OwnedShard) throws(DatabaseError) {
             guard case .importing(.group(let source), _, .some) = owned.phase else { return }
             // What was written here since need not wait behind questions to a silent former owner.
-            let version = node.now <= end ? try store.version(of: store.key.bytes) : nil
+            let version = context.now <= end ? try store.version(of: store.key.bytes) : nil
             guard !owned.isNewest(version, store.key.routedKey) else { return }
             let key = WaitingTransactions.Key(
                 shard: owned.shard.id, epoch: owned.shard.epoch, source: source,
@@ -38,9 +38,9 @@ extension GroupReplica {
         guard
             copies.transactions.add(
                 Bytes(operation.bytes), waiter, needs: needs,
-                deadline: node.now + ShardCopies.operationWait)
+                deadline: context.now + ShardCopies.operationWait)
         else {
-            node.metrics.copyQueueFull.increment()
+            context.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
                 "too many transactions are waiting for shards that are being copied; retry later")
@@ -54,18 +54,21 @@ extension GroupReplica {
         guard !copies.transactions.isEmpty else { return }
         guard mayCopy else { return abandonTransactions() }
         copies.transactions.didApply(through: store.state.applied.index)
-        while node.now <= node.shares.importing.end(from: node.now) {
+        while context.now <= context.shares.importing.end(from: context.now) {
             switch copies.transactions.takeOutcome() {
             case .ready(let operation, let waiter, let deadline):
-                guard node.sessions[waiter] != nil, !node.take(Self.behindImport(operation), waiter)
+                guard node.sessions[waiter] != nil,
+                    !node.intake.take(Self.behindImport(operation), waiter)
                 else { continue }
                 // Among the postponed requests of its router it would lose the mark, and begin again.
                 copies.transactions.keepReady(operation, waiter, deadline: deadline)
             case .tooLarge(let waiter): refuse(waiter, ReplicaStore.transactionIsTooLarge)
             case .failed(let error, let waiter): refuse(waiter, error)
             case nil:
-                let token = node.random.next()
-                guard let key = copies.transactions.ask(token: token, at: node.now) else { return }
+                let token = context.random.next()
+                guard let key = copies.transactions.ask(token: token, at: context.now) else {
+                    return
+                }
                 look(for: key, token)
             }
         }

@@ -31,7 +31,7 @@ extension GroupReplica {
             else { return false }
         }
         guard copies.fetches.operationCount < ShardCopies.waitingOperationsMax else {
-            node.metrics.copyQueueFull.increment()
+            context.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
                 "too many requests are waiting for shard \(operation.shard), which is being copied; retry later"
@@ -41,10 +41,10 @@ extension GroupReplica {
             copies.fetches.append(Bytes(operation.bytes), waiter, to: pending)
             return true
         }
-        let now = node.now
+        let now = context.now
         let fetch = PendingFetches.Fetch(
             shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: routedKey,
-            token: node.random.next(), asked: now, deadline: now + ShardCopies.operationWait,
+            token: context.random.next(), asked: now, deadline: now + ShardCopies.operationWait,
             operations: [(Bytes(operation.bytes), waiter)])
         copies.fetches.insert(fetch)
         ask(fetch, of: former)
@@ -87,11 +87,11 @@ extension GroupReplica {
                 }
             }
         } catch {
-            for (_, waiter) in fetch.operations { node.answer(waiter, error: error) }
+            for (_, waiter) in fetch.operations { node.responder.answer(waiter, error: error) }
             return
         }
         let marked = fetch.operations.map { bytes, waiter in (Self.behindImport(bytes), waiter) }
-        node.carryOutFirst(marked) { node.take(marked[$0].0, marked[$0].1) }
+        node.intake.carryOutFirst(marked) { node.intake.take(marked[$0].0, marked[$0].1) }
     }
 
     /// Marks that what the former owner has of all that the operation depends on is logged before it.
@@ -108,7 +108,7 @@ extension GroupReplica {
         _ owned: OwnedShard
     ) -> Bool {
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
-        guard owned.isImporting, core.canServeReads(at: node.now),
+        guard owned.isImporting, core.canServeReads(at: context.now),
             !requests.isWritten(key.withUnsafeBytes { stableHash($0) })
         else { return false }
         for (bytes, _) in fetch.operations {
@@ -137,7 +137,7 @@ extension GroupReplica {
                 case .ending: return false
                 }
             }
-            node.carryOutFirst(fetch.operations) { place in
+            node.intake.carryOutFirst(fetch.operations) { place in
                 let ((bytes, waiter), (present, excerpt)) = (
                     fetch.operations[place], findings[place]
                 )
@@ -170,7 +170,7 @@ extension GroupReplica {
         for fetch in copies.fetches.all(where: { $0.deadline <= now }) {
             copies.fetches.remove(fetch.token)
             for (_, waiter) in fetch.operations {
-                node.answer(
+                node.responder.answer(
                     waiter,
                     error: DatabaseError(
                         .unavailable,

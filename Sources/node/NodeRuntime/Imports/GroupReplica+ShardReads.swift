@@ -5,7 +5,7 @@ import NodeCore
 import ShardCore
 import StorageAPI
 
-extension GroupReplica {
+extension HostedReplica {
     /// Whether this replica can serve the group that imports the shard with `epoch`.
     func isFenced(_ shard: ShardID, for epoch: Epoch) -> Bool {
         guard !isFailed, !isInstallingSnapshot, let held = store.state.shards[shard],
@@ -13,6 +13,9 @@ extension GroupReplica {
         else { return false }
         return held.shard.epoch.next() == epoch
     }
+}
+
+extension GroupReplica {
 
     /// Answers from what lies behind the fence, and gives up where much was deleted. `passesAll`: it does
     /// not, for a node that would take an answer without records for the end of the shard.
@@ -88,7 +91,7 @@ extension GroupReplica {
         }
         var answer = ShardRecords(
             target: request.target, token: request.token, to: next, records: records)
-        answer.strain = node.times.strain
+        answer.strain = context.times.strain
         return answer
     }
 }

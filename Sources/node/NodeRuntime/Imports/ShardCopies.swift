@@ -15,26 +15,6 @@ struct ShardCopies {
     static let waitingOperationsMax = 10_000
     static let waitingPagesMax = 256
 
-    /// Only below level 6.
-    struct Chunk {
-        var shard: ShardID
-        var cursor: Bytes
-        var token: UInt64
-        var asked: Instant
-        /// Logged: the cursor moves when it is applied.
-        var isLogged = false
-        var bytes: UInt64 = 0
-        var records: UInt64 = 0
-    }
-
-    /// What was copied under this leadership, and whether the controller wants the copy to rest.
-    struct Account {
-        var epoch: Epoch
-        var bytes = CopiedBytes.ofShard
-        var records: UInt64 = 0
-        var heldUntil = Instant.origin
-    }
-
     /// A page of a list, which waits for what the former owners hold of it.
     struct Page {
         struct Part {
@@ -64,19 +44,15 @@ struct ShardCopies {
         }
     }
 
-    var chunks: [Chunk] = []
-    var accounts = SortedRecords<ShardID, Account>()
     var pages: [Page] = []
     var fetches = PendingFetches()
     var loggedImports = LoggedImports()
     var transactions = WaitingTransactions(valueBytesMax: ReplicaStore.transactionWorkMax)
-    /// For the next chunk.
-    var grantRequest: IORequest?
     /// Which replica of the former owner to ask; moves on when one does not answer.
     private(set) var turn = 0
     private var turnBegan = Instant.origin
 
-    var isIdle: Bool { chunks.isEmpty && pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
+    var isIdle: Bool { pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
 
     /// What was `asked` then got no answer. All questions to one replica count once, or the turn would come back to it.
     mutating func passOverReplica(asked: Instant, now: Instant) {

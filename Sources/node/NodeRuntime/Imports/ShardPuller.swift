@@ -12,7 +12,8 @@ final class ShardPuller {
     /// Nil: no source has answered.
     typealias Completion = (ShardBlocks?) -> Void
 
-    private unowned let replica: GroupReplica
+    private unowned let replica: any HostedReplica
+    private let services: ImportServices
     /// Its cursor is not kept up to date.
     private let owned: OwnedShard
     private(set) var sources = SliceSources()
@@ -24,7 +25,10 @@ final class ShardPuller {
     /// Whether the last notice announced a copy through the log; nil if none was logged since a pull succeeded.
     private var noticedLogging: Bool?
 
-    init(_ owned: OwnedShard, for replica: GroupReplica) {
+    private var context: NodeContext { services.context }
+
+    init(_ owned: OwnedShard, for replica: any HostedReplica, _ services: ImportServices) {
+        self.services = services
         self.owned = owned
         self.replica = replica
     }
@@ -72,7 +76,7 @@ final class ShardPuller {
                 .move, bytes: pulled?.summary.cost ?? 0, records: pulled?.summary.records ?? 0)
             completion(pulled)
         }
-        task = replica.node.restores.pull(
+        task = services.restores.pull(
             records, for: owned, of: replica.group, from: query.from, bytesMax: bytesMax,
             then: finish)
         if task == nil { finish(nil) }
@@ -81,13 +85,12 @@ final class ShardPuller {
     private func ask(
         _ query: SliceQuery, as kind: IOClass, bytesMax: Int, _ completion: @escaping Completion
     ) {
-        let node = replica.node
-        guard let source = sources.choose(from: candidates(), now: node.now) else {
+        guard let source = sources.choose(from: candidates(), now: context.now) else {
             replica.disk.scheduler.charge(kind, bytes: 0, peer: nil)
-            if sources.isExhausted(at: node.now) { giveUp(query) }
+            if sources.isExhausted(at: context.now) { giveUp(query) }
             return completion(nil)
         }
-        task = node.transfers.pull(
+        task = services.transfers.pull(
             .shard, of: source.group, query: query.encoded(), bytesMax: bytesMax, from: source.node,
             into: replica.disk
         ) { [weak self] result in
@@ -116,26 +119,27 @@ final class ShardPuller {
             LogField("shard", query.shard), LogField("group", replica.group),
             LogField("reason", problem),
         ]
-        let isLogging = replica.isLeader && sources.refuseSlices(at: replica.node.now)
+        let isLogging = replica.isLeader && sources.refuseSlices(at: context.now)
         if exchange(&noticedLogging, with: isLogging) != isLogging {
-            replica.node.log.notice(
+            context.log.notice(
                 isLogging
                     ? "direct shard copy is not possible: copying the remaining records through the Raft log"
                     : "a shard copy is stalled: no source replica can send its records", fields)
         }
-        if query.loggedIn != Term.none { replica.fills.requestFill() }
+        if query.loggedIn != Term.none { services.snapshots.requestFill() }
     }
 
     private func candidates() -> [SliceSource] {
-        let (node, map) = (replica.node, replica.node.cluster.map)
-        let own = Member(replica: replica.id, node: node.cluster.node)
+        let map = context.cluster.map
+        let own = Member(replica: replica.id, node: context.cluster.node)
         let peers = SliceSources.peers(
             of: own, in: replica.core.membership, leader: replica.leaderNode
         ).map { SliceSource(group: replica.group, node: $0) }
         guard case .importing(.group(let former), _, _) = owned.phase else { return peers }
         let nodes = SliceSources.formerOwners(
             (map.groups[former]?.placements ?? []).map(\.node), for: own,
-            isLocalFenced: node.replica(former)?.isFenced(owned.shard.id, for: owned.shard.epoch),
+            isLocalFenced: services.replicas.replica(of: former)?.isFenced(
+                owned.shard.id, for: owned.shard.epoch),
             isNear: { map.nodes[$0]?.zone == map.nodes[own.node]?.zone })
         return nodes.map { SliceSource(group: former, node: $0) } + peers
     }

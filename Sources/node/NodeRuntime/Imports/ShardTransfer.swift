@@ -13,7 +13,10 @@ final class ShardTransfer {
     private static let ingestRetry = Nanoseconds.seconds(1)
 
     private(set) var core: ShardImport<RecordBlock>
-    private unowned let replica: GroupReplica
+    private unowned let replica: any ImportingReplica
+    private let services: ImportServices
+    /// Called when a step has ended, so that the next `poll` need not wait for the timer.
+    private let didAdvance: () -> Void
     private let puller: ShardPuller
     /// Its cursor is not kept up to date.
     private let owned: OwnedShard
@@ -23,13 +26,19 @@ final class ShardTransfer {
     /// As of the last pull.
     private var importsOfDisk = 1
 
-    init(_ owned: OwnedShard, for replica: GroupReplica) {
+    private var context: NodeContext { services.context }
+
+    init(
+        _ owned: OwnedShard, for replica: any ImportingReplica, _ services: ImportServices,
+        didAdvance: @escaping () -> Void
+    ) {
+        (self.services, self.didAdvance) = (services, didAdvance)
         self.owned = owned
         self.replica = replica
-        puller = ShardPuller(owned, for: replica)
+        puller = ShardPuller(owned, for: replica, services)
         core = ShardImport(
             owned, since: replica.store.contents.importHints.since(owned.shard.id),
-            loggedBytesMax: replica.node.limits.loggedCopyBytesMax)
+            loggedBytesMax: services.context.limits.loggedCopyBytesMax)
     }
 
     var sawRevivedSource: Bool { puller.sources.sawRevivedSource }
@@ -40,7 +49,7 @@ final class ShardTransfer {
     }
 
     func receive(_ notice: ImportNotice, from sender: NodeID) {
-        core.receive(notice, from: sender, now: replica.node.now)
+        core.receive(notice, from: sender, now: context.now)
     }
 
     /// Counts the last proposal as copied once the cursor has reached its end.
@@ -48,9 +57,11 @@ final class ShardTransfer {
         guard let (index, summary) = proposal else { return }
         if cursor >= summary.end {
             let headers = summary.records * StorageLayout.recordHeaderByteCount
-            replica.countCopied(
-                bytes: UInt64(clamping: summary.bytes - headers), records: UInt64(summary.records),
-                of: owned)
+            if replica.isLeader {
+                services.progress.count(
+                    bytes: UInt64(clamping: summary.bytes - headers),
+                    records: UInt64(summary.records), of: owned)
+            }
         } else if replica.store.state.applied.index < index, !replica.requests.isEmpty {
             return
         }
@@ -69,12 +80,12 @@ final class ShardTransfer {
         }
         let sliceBytes = SliceSize.bytes(
             rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk)
-        let context = ImportContext(
+        let conditions = ImportContext(
             role: role, cursor: cursor, applied: replica.store.state.applied.index,
             hasRoom: hasRoom,
-            sliceBytes: min(sliceBytes, replica.node.limits.sliceBytesMax),
-            now: replica.node.now)
-        for action in core.poll(context) { perform(action) }
+            sliceBytes: min(sliceBytes, context.limits.sliceBytesMax),
+            now: context.now)
+        for action in core.poll(conditions) { perform(action) }
     }
 
     private func perform(_ action: ShardImport<RecordBlock>.Action) {
@@ -85,11 +96,11 @@ final class ShardTransfer {
             replica.disk.checkpoint(replica.store.engine, isAwaited: false) { [weak self] in
                 guard let self else { return }
                 core.didCheckpoint()
-                replica.shardTransfers.poll()
+                didAdvance()
             }
         case .ingest(let blocks):
             let prefix = StorageLayout.key(replica.store.id, owned.shard.table, [])
-            ingestion = replica.node.transfers.ingest(
+            ingestion = services.transfers.ingest(
                 Slice(prefix: prefix, blocks: blocks), into: replica.store.engine, on: replica.disk,
                 replaces: { ShardBlocks.replaces($0, $1) },
                 then: { [weak self] in self?.didIngest($0) })
@@ -103,51 +114,38 @@ final class ShardTransfer {
     private func didPull(_ pulled: ShardBlocks?) {
         guard let pulled else {
             if sawRevivedSource { core.didSeeRevivedSource() }
-            if puller.sources.refuseSlices(at: replica.node.now) { core.didExhaustSources() }
-            return core.didFailToPull(retryAt: replica.node.now + Self.pullRetry)
+            if puller.sources.refuseSlices(at: context.now) { core.didExhaustSources() }
+            return core.didFailToPull(retryAt: context.now + Self.pullRetry)
         }
         pulledBytes += UInt64(pulled.summary.cost)
-        importsOfDisk = replica.node.replicas.elements.reduce(0) {
-            $1.disk === replica.disk ? $0 + $1.shardTransfers.count : $0
-        }
+        importsOfDisk = services.importsOnDisk()
         core.didPull(pulled.blocks, pulled.summary)
-        replica.shardTransfers.poll()
+        didAdvance()
     }
 
     private func didIngest(_ error: DatabaseError?) {
         if let error {
             if error.fault == nil { warn(error) }
-            return core.didFailToIngest(retryAt: replica.node.now + Self.ingestRetry)
+            return core.didFailToIngest(retryAt: context.now + Self.ingestRetry)
         }
         core.didIngest()
-        replica.shardTransfers.poll()
+        didAdvance()
     }
 
     private func propose(_ blocks: [RecordBlock], _ command: LogCommand, _ summary: SliceSummary) {
         do throws(DatabaseError) {
-            let bytes = try command.encoded(for: replica.group, at: replica.node.level)
+            let bytes = try command.encoded(for: replica.group, at: context.level)
             if sawRevivedSource, !replica.store.contents.importHints.hasRevivedSource(core.shard) {
                 let mark = try LogCommand.sourceRevived(core.shard, core.epoch)
-                    .encoded(for: replica.group, at: replica.node.level)
-                try mark.withRawBytes { (mark) throws(DatabaseError) in
-                    try replica.enqueue(mark, keyHash: nil, waiter: .noOne)
-                }
+                    .encoded(for: replica.group, at: context.level)
+                try replica.enqueue(unawaited: mark)
             }
             for block in blocks {
                 for record in try ShardBlocks.records(of: block) {
                     try replica.enqueueImport(record, owned)
                 }
             }
-            // Counting as a full entry keeps it alone in one, where followers look for it.
-            let isQueued = bytes.withUnsafeBytes {
-                replica.requests.write(
-                    $0, keyHash: nil, .noOne, recordCount: RequestQueue.entryOperationsMax)
-            }
-            guard isQueued else { throw replica.queueIsFull() }
-            replica.markDirty()
-            let index =
-                replica.core.lastPosition.index.rawValue + UInt64(replica.requests.unlogged.count)
-            proposal = (LogIndex(index), summary)
+            proposal = (try replica.enqueueSlice(bytes), summary)
         } catch {
             if error.code != .overloaded { warn(error) }
             core.didSettleProposal()
@@ -156,13 +154,13 @@ final class ShardTransfer {
 
     private func send(_ notice: ImportNotice, to nodes: [NodeID]) {
         let bytes = notice.encoded()
-        for target in nodes where target != NodeID.none && target != replica.node.cluster.node {
-            replica.node.transfers.notify(.shard, of: replica.group, at: target, bytes)
+        for target in nodes where target != NodeID.none && target != context.cluster.node {
+            services.transfers.notify(.shard, of: replica.group, at: target, bytes)
         }
     }
 
     private func warn(_ error: DatabaseError) {
-        replica.node.log.warning(
+        context.log.warning(
             "a shard copy is delayed",
             [
                 LogField("shard", core.shard), LogField("group", replica.group),

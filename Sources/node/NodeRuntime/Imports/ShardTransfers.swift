@@ -7,19 +7,46 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 
+/// What an import needs of the replica that receives the shard.
+protocol ImportingReplica: HostedReplica {
+    var requests: RequestQueue { get }
+    var holdsDroppedTable: Bool { get }
+    func receive(_ message: Message, from: ReplicaID, node sender: NodeID)
+    func enqueueImport(_ record: ShardRecords.Record, _ owned: OwnedShard) throws(DatabaseError)
+    /// Queues the command that ends a slice, and returns the index of its entry.
+    func enqueueSlice(_ command: Bytes) throws(DatabaseError) -> LogIndex
+}
+
+/// The parts with which the imports of one replica find, pull and count records.
+struct ImportServices {
+    let context: NodeContext
+    let replicas: any ReplicaLookup
+    let transfers: Transfers
+    let restores: ArchiveReads
+    let snapshots: ReplicaFills
+    let progress: ImportProgress
+    /// Counts the transfers of all replicas on the same disk, which share the memory for slices.
+    let importsOnDisk: () -> Int
+}
+
 /// Starts and ends a `ShardTransfer` for each import, gates the log on them, and serves pulls. Owned by the loop.
 final class ShardTransfers: TransferParty {
     private static let pollInterval = Nanoseconds.milliseconds(50)
 
-    private unowned let replica: GroupReplica
+    private unowned let replica: any ImportingReplica
+    private let services: ImportServices
+    private let context: NodeContext
+    /// `poll` runs at every tick, and an idle one avoids the call through `replica`.
+    private let replicaStore: ReplicaStore
     private var transfers: [ShardID: ShardTransfer] = [:]
     private var gate = AppendGate()
     /// The store that `transfers` write to.
     private var store: StoreID
     private var isTimerSet = false
 
-    init(_ replica: GroupReplica) {
-        self.replica = replica
+    init(_ replica: any ImportingReplica, _ services: ImportServices) {
+        (self.replica, self.services) = (replica, services)
+        (context, replicaStore) = (services.context, replica.store)
         store = replica.store.id
     }
 
@@ -51,17 +78,17 @@ final class ShardTransfers: TransferParty {
         poll()
     }
 
-    /// Returns the part of a replication message that the core may see now. The rest is delivered later.
-    func admit(_ message: Message, from leader: ReplicaID) -> Message? {
-        guard case .append(let term, _, _, _) = message else { return message }
-        // An accepted append would make the leader end the fill.
-        if replica.needsResync, replica.fills.orderedIn == term { return nil }
+    /// Returns the part of an append that the core may see now. The rest is delivered later.
+    /// `term` and `last` are those of the core.
+    func admit(_ message: Message, from leader: ReplicaID, term: Term, last: LogPosition)
+        -> Message?
+    {
         let wasOpen = gate.blocked == nil
         let admitted = gate.admit(
-            message, from: leader, term: replica.core.term, last: replica.core.lastPosition,
-            now: replica.node.now, isIngested: { isIngested($0) })
+            message, from: leader, term: term, last: last,
+            now: context.now, isIngested: { isIngested($0) })
         if wasOpen, gate.blocked != nil {
-            replica.node.loop.schedule(after: .zero) { [weak self] in self?.poll() }
+            context.loop.schedule(after: .zero) { [weak self] in self?.poll() }
         }
         return admitted
     }
@@ -79,7 +106,7 @@ final class ShardTransfers: TransferParty {
     func willCommit(_ state: GroupState) {
         let changes = replica.store.changes
         var isSuspect = changes.contents.isSuspect
-        if replica.node.level >= .bulkTransfers { changes.contents.importHints.startStoring() }
+        if context.level >= .bulkTransfers { changes.contents.importHints.startStoring() }
         for applied in changes.commands {
             if changes.contents.importHints.trackQuorumRecovery(
                 applied.command, effect: applied.effect)
@@ -87,7 +114,7 @@ final class ShardTransfers: TransferParty {
                 isSuspect = true
             }
             // Nothing is ingested below level 6.
-            if case .shard = applied.command, replica.node.level < .bulkTransfers { continue }
+            if case .shard = applied.command, context.level < .bulkTransfers { continue }
             isSuspect =
                 applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
         }
@@ -102,7 +129,7 @@ final class ShardTransfers: TransferParty {
             if cursor != nil, transfer.sawRevivedSource { isSuspect = true }
         }
         changes.contents.isSuspect = isSuspect
-        if isSuspect { replica.fills.willNeedResync() }
+        if isSuspect { services.snapshots.willNeedResync() }
     }
 
     /// Forgets all progress. Must precede the replacement or deletion of the replica's store.
@@ -114,12 +141,12 @@ final class ShardTransfers: TransferParty {
 
     /// Does whatever is due. Must not be called while the replication core's effects are performed.
     func poll() {
-        guard !replica.store.imports.isEmpty || gate.blocked != nil else { return }
+        guard !replicaStore.imports.isEmpty || gate.blocked != nil else { return }
         defer { setTimer() }
         guard prepare() else { return }
         continueLog()
         // Followers need no check of the format version: only a leader starts their transfers.
-        let leads = replica.isLeader && replica.node.level >= .bulkTransfers
+        let leads = replica.isLeader && context.level >= .bulkTransfers
         if leads, replica.mayCopy { startTransfers() }
         for (shard, transfer) in transfers.sortedByKey {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }
@@ -127,8 +154,8 @@ final class ShardTransfers: TransferParty {
                 // A new leader's cursor is outdated until it has applied its predecessor's entries.
                 guard replica.mayCopy else { continue }
                 let role = ImportContext.Role.leader(
-                    replica.node.cluster.node, replica.core.membership,
-                    isPaused: replica.isCopyHeld(of: shard),
+                    context.cluster.node, replica.core.membership,
+                    isPaused: services.progress.isHeld(shard),
                     mayPropose: !replica.requests.hasCommands)
                 transfer.poll(as: role, cursor: cursor)
             } else {
@@ -161,12 +188,12 @@ final class ShardTransfers: TransferParty {
         } else {
             _ = transfer(blocked.range.shard, blocked.range.epoch)
             // The drop that would make room comes later in the log.
-            if replica.disk.isSpent, replica.holdsDroppedTable { replica.fills.requestFill() }
+            if replica.disk.isSpent, replica.holdsDroppedTable { services.snapshots.requestFill() }
         }
     }
 
     private func startTransfers() {
-        let unpaused = replica.store.imports.filter { !replica.isCopyHeld(of: $0) }
+        let unpaused = replica.store.imports.filter { !services.progress.isHeld($0) }
         for shard in replica.store.state.importsToRun(among: unpaused) {
             _ = transfer(shard.id, shard.epoch)
         }
@@ -177,14 +204,18 @@ final class ShardTransfers: TransferParty {
         guard replica.isLed, let owned = replica.store.state.shards.importing(shard, epoch),
             owned.cursor != .end
         else { return nil }
-        if transfers[shard] == nil { transfers[shard] = ShardTransfer(owned, for: replica) }
+        if transfers[shard] == nil {
+            transfers[shard] = ShardTransfer(owned, for: replica, services) { [unowned self] in
+                poll()
+            }
+        }
         return transfers[shard]
     }
 
     private func setTimer() {
         guard !isTimerSet, !transfers.isEmpty || gate.blocked != nil else { return }
         isTimerSet = true
-        replica.node.loop.schedule(after: Self.pollInterval) { [weak self] in
+        context.loop.schedule(after: Self.pollInterval) { [weak self] in
             self?.isTimerSet = false
             self?.poll()
         }

@@ -9,12 +9,16 @@ import SystemdSupport
 import WireProtocol
 
 final class HubServer {
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: GroupReplicas
     private var hub = Hub()
     /// The open connections that have sent a batch, by the generation of their session.
     private var routers: [Hub.RouterID: RPCConnection] = [:]
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext, replicas: GroupReplicas) {
+        self.context = context
+        self.replicas = replicas
+    }
 
     func receive(_ input: HubInput, from session: RouterSession) {
         switch input {
@@ -28,7 +32,7 @@ final class HubServer {
                 backlog: { routers[$0]?.pendingBytes ?? 0 }, into: &output)
             send(output)
             if hub.cutOffCount > cutOffCount {
-                node.log.warning("dropping the subscriptions of a router that reads too slowly")
+                context.log.warning("dropping the subscriptions of a router that reads too slowly")
             }
         }
     }
@@ -47,15 +51,15 @@ final class HubServer {
     }
 
     private func leader(in term: HubTerm) -> GroupReplica? {
-        guard let replica = node.replica(term.group), replica.isLed, !replica.isFailed,
+        guard let replica = replicas[term.group], replica.isLed, !replica.isFailed,
             replica.isLeader, replica.core.term == term.term
         else { return nil }
         return replica
     }
 
     private func standing(for batch: HubBatch) -> Hub.Standing {
-        guard let replica = leader(in: batch.term), !node.refusesRequests,
-            replica.core.canServeReads(at: node.now)
+        guard let replica = leader(in: batch.term), !context.refusesRequests,
+            replica.core.canServeReads(at: context.now)
         else { return .notLeader }
         let owned = try? replica.store.state.owned(batch.shard, batch.epoch)
         return owned == nil ? .staleEpoch : .serving

@@ -12,6 +12,7 @@ import ShardCore
 import Trust
 import WireProtocol
 
+/// Decodes the frames of one accepted connection, and dispatches each to the part of the node that handles it.
 final class InboundConnection: RPCConnectionDelegate {
     private unowned let node: NodeServer
     private var session: RouterSession?
@@ -37,13 +38,15 @@ final class InboundConnection: RPCConnectionDelegate {
         switch (kind, role) {
         case (.requests, .router), (.requests, .operatorTool), (.quorumRequests, .router):
             guard let session else { return }
-            try node.receiveRequests(&reader, isLed: kind == .requests, session)
+            try node.intake.receiveRequests(&reader, isLed: kind == .requests, session)
         case (.quorumRequests, .node):
             guard sender != .none else { return }
-            while !reader.isAtEnd { node.ask(try QuorumRequest(from: &reader), for: .node(sender)) }
+            while !reader.isAtEnd {
+                node.quorum.ask(try QuorumRequest(from: &reader), for: .node(sender))
+            }
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
-                node.receive(try QuorumAnswer(from: &reader))
+                node.quorum.receive(try QuorumAnswer(from: &reader))
             }
         case (.writeInquiry, .router):
             try node.answer(WriteInquiry(from: &reader), on: connection)
@@ -59,21 +62,19 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.snapshotChunk, .node):
             guard sender != .none else { return }
             let chunk = try SnapshotChunk(from: &reader)
-            try node.replica(chunk.group)?.receive(chunk, from: sender)
+            try node.replicas[chunk.group]?.makePushedSnapshots().receive(chunk, from: sender)
         case (.snapshotAck, .node):
             let ack = try SnapshotAck(from: &reader)
-            guard let replica = node.replica(ack.group), ack.to == replica.id,
-                let sender = replica.snapshotSenders[ack.from], sender.snapshot == ack.snapshot
-            else { return }
-            sender.receive(ack)
+            node.replicas[ack.group]?.pushedSnapshots?.receive(ack)
         case (.shardRead, .node):
             guard let peer = connection.peer, peer.node != .none else { return }
-            node.receive(
+            node.shardReads.receive(
                 ShardRead(
                     request: try ShardReadRequest(from: &reader), asker: peer.node,
                     passesAll: peer.levels == .first, came: node.now))
         case (.shardRecords, .node):
-            node.receive(try ShardRecords(from: &reader))
+            let records = try ShardRecords(from: &reader)
+            node.replicas[records.target]?.receive(records)
         case (.pullRequest, .node):
             guard sender != .none else { return }
             node.transfers.server.serve(try PullRequest(from: &reader), for: sender, on: connection)
@@ -86,13 +87,13 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.backupProgress, .node):
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }
-            node.capture?.keeper.didStore(progress)
+            node.backup.capture?.keeper.didStore(progress)
         case (.holdingsRequest, .operatorTool):
             try check(.viewer, connection)
             node.tellHoldings(to: connection)
         case (.scrubRequest, .operatorTool):
             try check(.operator, connection)
-            let disks = node.scrub(try ScrubRequest(from: &reader))
+            let disks = node.maintenance.scrubs.status(for: try ScrubRequest(from: &reader))
             connection.send(.scrubStatus) { writer in
                 writer.write(list: disks) { writer, disk in disk.encode(into: &writer) }
             }

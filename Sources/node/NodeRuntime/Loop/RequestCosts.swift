@@ -8,7 +8,17 @@ import ShardCore
 /// A request pays for its share of a frame, its share of a log entry, and its own evaluation if that is timed.
 /// Each charge must precede the response, after which the router reuses the token.
 final class RequestCosts {
-    private unowned let node: NodeServer
+    /// The load of the groups and shards that are led here.
+    @exclusivity(unchecked) var load: LoadMeter
+    @exclusivity(unchecked) var tableLoads = TableLoads()
+    var commandCosts = CommandCosts()
+    var transactionalTables = TransactionalTables()
+
+    private let context: NodeContext
+    private let replicas: GroupReplicas
+    private let sessions: RouterSessions
+    private let disks: [Disk]
+    private let vitals: any VitalsSource
     @exclusivity(unchecked) private var timer: FrameTimer
     @exclusivity(unchecked) private var replication = ReplicationCost()
     private var untimed = UntimedWork()
@@ -27,11 +37,15 @@ final class RequestCosts {
     /// The cumulative CPU time that is due to requests that are only counted.
     private(set) var countedTime = Nanoseconds.zero
 
-    init(_ node: NodeServer) {
-        self.node = node
-        timer = FrameTimer(seed: node.incarnation, clock: node.vitals.threadClock)
-        random = SeededRandom(seed: ~node.incarnation)
-        hasClock = node.vitals.processTime > .zero
+    init(
+        _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions, disks: [Disk],
+        vitals: any VitalsSource, load: LoadMeter, seed: UInt64
+    ) {
+        (self.context, self.replicas, self.sessions) = (context, replicas, sessions)
+        (self.disks, self.vitals, self.load) = (disks, vitals, load)
+        timer = FrameTimer(seed: seed, clock: vitals.threadClock)
+        random = SeededRandom(seed: ~seed)
+        hasClock = vitals.processTime > .zero
     }
 
     /// Records the weight of a request, and returns the part of it that no measurement replaces.
@@ -46,10 +60,10 @@ final class RequestCosts {
         guard time > .zero, let table = parts.first?.shard.table else { return }
         total += NodeTime(timed: time.count)
         timer.exclude(time)
-        node.tableLoads.add(time: time, to: table)
-        node.load.add(time: time, to: parts, group: group)
-        if node.level >= .measuredLoad {
-            node.sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
+        tableLoads.add(time: time, to: table)
+        load.add(time: time, to: parts, group: group)
+        if context.level >= .measuredLoad {
+            sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
         }
     }
 
@@ -67,7 +81,7 @@ final class RequestCosts {
         let start = timer.start()
         session.reserveCosts()
         // Without a response the frame would stay in the session, and make it look busy for good.
-        node.sessions.scheduleFlush(of: session)
+        sessions.scheduleFlush(of: session)
         let outputBefore = session.outputBytes
         isTimingBatch = true
         defer {
@@ -85,9 +99,9 @@ final class RequestCosts {
     /// that work, so it is timed with the clock of the process.
     func measureReadAhead(for sessions: [RouterSession], _ body: () -> [Int]) -> [Int] {
         guard isMeasuring else { return body() }
-        let start = node.vitals.processTime
+        let start = vitals.processTime
         let counts = body()
-        let (time, requests) = (node.vitals.processTime - start, UInt64(counts.reduce(0, +)))
+        let (time, requests) = (vitals.processTime - start, UInt64(counts.reduce(0, +)))
         for (session, count) in zip(sessions, counts) where count > 0 {
             session.didReadAhead(for: Nanoseconds(time.count.share(UInt64(count), of: requests)))
         }
@@ -128,18 +142,18 @@ final class RequestCosts {
         }
         session.fillReservedCosts(charges)
         frameTime = frameTime + time
-        if !batch.isEmpty { node.commandCosts.add(time, for: .requests) }
+        if !batch.isEmpty { commandCosts.add(time, for: .requests) }
     }
 
     func endTurn() {
-        isMeasuring = hasClock && node.level >= .measuredLoad
+        isMeasuring = hasClock && context.level >= .measuredLoad
         guard isMeasuring else { return }
-        let metrics = node.metrics
+        let metrics = context.metrics
         let otherWork =
             metrics.peerMessages.value &+ metrics.proposedOperations.value
             &+ metrics.appliedEntries.value
             &+ metrics.rangeReads.value
-        timer.endTurn(otherWork: otherWork, now: node.now)
+        timer.endTurn(otherWork: otherWork, now: context.now)
     }
 
     // MARK: Log entries
@@ -153,9 +167,9 @@ final class RequestCosts {
         batch.divide(time, using: &random) { request, share in
             record(share, for: request)
             // The report waits for the response, so that it takes no system call of its own.
-            node.sessions[request.waiter]?.report(share.total, for: request.waiter)
+            sessions[request.waiter]?.report(share.total, for: request.waiter)
         }
-        node.commandCosts.add(time.total, for: .replication)
+        commandCosts.add(time.total, for: .replication)
     }
 
     func didApply(writes: Int, bytes: Int, isQuorum: Bool) {
@@ -165,21 +179,21 @@ final class RequestCosts {
     /// Call once for each load report. Returns the result of `UntimedWork.take`.
     func update() -> (cpuTime: UInt64, weight: UInt64) {
         let reading = UntimedWork.Reading(
-            cpuTime: node.vitals.processTime, requests: total,
-            appliedEntries: node.metrics.appliedEntries.value)
-        let work = untimed.take(reading, now: node.now)
-        let transferred = node.disks.reduce(UInt64(0)) { $0 &+ $1.scheduler.transferredBytes }
+            cpuTime: vitals.processTime, requests: total,
+            appliedEntries: context.metrics.appliedEntries.value)
+        let work = untimed.take(reading, now: context.now)
+        let transferred = disks.reduce(UInt64(0)) { $0 &+ $1.scheduler.transferredBytes }
         let quorumTime = replication.update(
             untimed: Nanoseconds(work.cpuTime), frames: frameTime,
-            isCopying: transferred != transferredBytes, now: node.now)
+            isCopying: transferred != transferredBytes, now: context.now)
         countedTime = countedTime + (isMeasuring ? quorumTime : Nanoseconds(work.cpuTime))
         (frameTime, transferredBytes) = (.zero, transferred)
         return work
     }
 
     private func record(_ time: ReplicaTimes, for request: CostBatch.Request) {
-        node.tableLoads.add(time: time.total, to: request.table)
-        guard node.replicas[request.group]?.isLeader == true else { return }
-        node.load.add(time, to: request.shard, group: request.group)
+        tableLoads.add(time: time.total, to: request.table)
+        guard replicas[request.group]?.isLeader == true else { return }
+        load.add(time, to: request.shard, group: request.group)
     }
 }

@@ -141,16 +141,16 @@ extension Waiter {
 extension NodeServer {
     func measureAnswers() {
         let now = now
-        times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
-        let slowBound = times.slowBound
-        for run in times.runs {
-            let first = times.answered[run.lowerBound]
+        context.times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
+        let slowBound = context.times.slowBound
+        for run in context.times.runs {
+            let first = context.times.answered[run.lowerBound]
             let took = first.waiter.age(at: now)
             metrics.count(run.count, first.waiter.kind, first.result, took: took)
             guard slowBound.isPassed(by: took) else { continue }
-            for request in times.answered[run] { tellSlow(request, took: took) }
+            for request in context.times.answered[run] { tellSlow(request, took: took) }
         }
-        times.forgetTurn()
+        context.times.forgetTurn()
     }
 
     private func tellSlow(_ request: AnsweredRequest, took: Nanoseconds) {
@@ -163,8 +163,8 @@ extension NodeServer {
                 LogField("op", request.waiter.kind.name),
                 LogField("result", request.result.name), milliseconds("took", took),
             ]
-            guard let stages = times.stages(of: request.waiter) else { return fields }
-            let received = Instant(nanoseconds: times.turnEnd.nanoseconds - took.count)
+            guard let stages = context.times.stages(of: request.waiter) else { return fields }
+            let received = Instant(nanoseconds: context.times.turnEnd.nanoseconds - took.count)
             fields += [
                 LogField("group", stages.group),
                 milliseconds("propose", stages.proposed - received),

@@ -1,14 +1,19 @@
-// Kinds of work that may each look into engines for `NodeServer.engineShare` of a turn.
+// Kinds of work that may each look into engines for `TurnShares.engineShare` of a turn.
 
 import KVBase
 
 struct TurnShares {
+    /// How long requests, and the entries of one group, may go on looking into engines in a turn. A look takes
+    /// microseconds, but a millisecond on a cold disk or beside long keys, and one command brings tens of thousands: the
+    /// groups would lose their leader.
+    static let engineShare = Nanoseconds.milliseconds(20)
+
     struct Share {
         private var end: Instant?
 
         /// It begins when it is first asked for.
         mutating func end(from now: Instant) -> Instant {
-            let end = end ?? now + NodeServer.engineShare
+            let end = end ?? now + TurnShares.engineShare
             self.end = end
             return end
         }

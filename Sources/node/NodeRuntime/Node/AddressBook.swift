@@ -75,7 +75,7 @@ extension NodeServer {
             let book = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
                 try AddressBook(from: &reader)
             }
-            cluster.take(book)
+            context.cluster.take(book)
             updatePeers(book.nodes)
         } catch {
             log.warning(
@@ -85,7 +85,7 @@ extension NodeServer {
     }
 
     func writeAddressBook() {
-        guard unwrittenBook.put(cluster.book) else { return }
+        guard unwrittenBook.put(context.cluster.book) else { return }
         let (unwritten, path) = (unwrittenBook, addressBookPath)
         disks[0].worker.submit {
             guard let book = unwritten.take() else { return }

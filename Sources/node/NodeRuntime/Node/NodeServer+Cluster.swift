@@ -8,16 +8,31 @@ import ShardCore
 import SystemdSupport
 import WireProtocol
 
-extension NodeServer {
+extension NodeServer: ControllerLinkDelegate {
+    func didRegister(_ admission: NodeAdmission) throws(DatabaseError) {
+        try admitted(admission)
+        lifecycle.remindReplicas(Reminders(admission))
+    }
+
+    func didAnswer(refusal: String?) { controllers.didAnswer(refusal: refusal) }
+
+    func receive(_ standing: ControllerStanding) {
+        guard let levels = standing.levels else { return }
+        context.cluster.levels.hear(levels.inForce, closing: levels.closing, term: levels.term)
+        markDisks()
+        controllers.copyLimit.receive(standing.copyRate, term: levels.term)
+        applyCopyLimit()
+    }
+
     /// Takes over the identity that a controller gave; durable before it is used.
-    func admitted(_ admission: NodeAdmission) throws(DatabaseError) {
-        guard let identity = try cluster.identity(after: admission) else { return }
-        let levels = cluster.levels.wanted
+    private func admitted(_ admission: NodeAdmission) throws(DatabaseError) {
+        guard let identity = try context.cluster.identity(after: admission) else { return }
+        let levels = context.cluster.levels.wanted
         try identity.write(to: disks.map { ($0.index, $0.path) }, levels)
-        cluster.written(identity)
-        cluster.levels.written(levels)
+        context.cluster.written(identity)
+        context.cluster.levels.written(levels)
         // The level may have been in force before this node came.
-        openCapture()
+        backup.open()
         publishStatus()
         log.notice(
             "admitted to the cluster", [LogField("node", admission.node)], event: .nodeAdmitted)
@@ -29,29 +44,30 @@ extension NodeServer {
         func told(_ address: String) -> String {
             host.map { SocketAddress.text(address, reachedAt: $0) } ?? address
         }
-        let own = settings.announcedAddress ?? server?.localAddress
+        let own = context.settings.announcedAddress ?? server?.localAddress
         return NodeRegistration(
-            node: cluster.node, cluster: cluster.identity.cluster, incarnation: incarnation,
-            name: settings.name, rpcAddress: told(own?.description ?? ""),
-            adminAddress: told(settings.adminAddress), zone: settings.zone,
-            isSpare: settings.isSpare, diskPaths: settings.dataDirectories)
+            node: context.cluster.node, cluster: context.cluster.identity.cluster,
+            incarnation: incarnation,
+            name: context.settings.name, rpcAddress: told(own?.description ?? ""),
+            adminAddress: told(context.settings.adminAddress), zone: context.settings.zone,
+            isSpare: context.settings.isSpare, diskPaths: context.settings.dataDirectories)
     }
 
     /// Takes over a step of the cluster map; false when it does not fit.
     func follow(_ update: MapUpdate) -> Bool {
-        guard let isNewBook = cluster.follow(update) else { return false }
-        updatePeers(Array(cluster.map.nodes.elements))
+        guard let isNewBook = context.cluster.follow(update) else { return false }
+        updatePeers(Array(context.cluster.map.nodes.elements))
         if isNewBook { writeAddressBook() }
         return true
     }
 
     func updatePeers(_ nodes: [Node]) {
         var addresses: [(NodeID, SocketAddress)] = []
-        for peer in nodes where peer.id != cluster.node {
+        for peer in nodes where peer.id != context.cluster.node {
             if let address = try? SocketAddress.parse(peer.rpcAddress) {
                 addresses.append((peer.id, address))
             }
         }
-        peers.update(addresses)
+        context.peers.update(addresses)
     }
 }

@@ -7,14 +7,15 @@ import ShardCore
 
 extension NodeServer {
     func reload(_ wanted: Settings) {
-        settings.follow(wanted)
-        times.slowBound.duration = settings.slowRequest
+        context.settings.follow(wanted)
+        context.times.slowBound.duration = context.settings.slowRequest
         applyCopyLimit()
     }
 
     /// Called when this node's `copy.rate` or the cluster's may have changed.
     func applyCopyLimit() {
-        let limit = controllers.copyLimit.combined(withNodeLimit: settings.copyBytesPerSecond)
+        let limit = controllers.copyLimit.combined(
+            withNodeLimit: context.settings.copyBytesPerSecond)
         for disk in disks { disk.scheduler.setLimit(limit) }
     }
 }

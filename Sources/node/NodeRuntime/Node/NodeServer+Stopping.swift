@@ -20,8 +20,8 @@ extension NodeServer {
 
     /// Hands leaderships over, answers what is logged, says goodbye, and ends the loop.
     func stop() {
-        guard !isStopping else { return }
-        isStopping = true
+        guard !context.isStopping else { return }
+        context.isStopping = true
         server?.close()
         let began = now
         // Leaderships that come back from nodes that stop too are not handed on again.
@@ -35,9 +35,11 @@ extension NodeServer {
             let handable = leading.filter { $0.hasSuccessor(at: now) }
             handOver(handable)
             publishStatus()
-            refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
+            context.refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
             let isAnswered = !replicas.elements.contains(where: \.hasLoggedRequests)
-            guard refusesRequests && isAnswered || now - began >= Self.answerTime else { return }
+            guard context.refusesRequests && isAnswered || now - began >= Self.answerTime else {
+                return
+            }
             timer?.cancel()
             sayGoodbye()
         }
@@ -68,7 +70,7 @@ extension NodeServer {
         let deadline = now + Self.farewellTime
         loop.schedule(after: .zero, repeating: .milliseconds(5)) { [unowned self] in
             guard sessions.count == 0 || now >= deadline else { return }
-            peers.close()
+            context.peers.close()
             loop.stop()
         }
     }
@@ -76,14 +78,12 @@ extension NodeServer {
     /// After the loop ended: flushes and closes the disks.
     func close() {
         // Views of an engine must be gone before it closes.
-        for replica in replicas.elements { replica.snapshotSenders.removeAll() }
+        for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
         for replica in replicas.elements { replica.fills.end() }
-        capture?.tick()
-        capture?.keeper.close()
-        capture?.checkpointGate.close()
-        closeBackupReaders()
-        digests = ShardDigests()
-        surveys.close()
+        backup.close()
+        restores.close()
+        maintenance.digests.close()
+        context.jobs.close()
         vitals.close()
         telemetry.close()
         keyring.close()

@@ -23,18 +23,19 @@ extension NodeServer {
         lookAtDisks()
         let now = now
         for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
-        for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {
+        for disk in disks
+        where disk.wantsCheckpoint(loggedBytesMax: context.settings.checkpointBytes) {
             checkpoint(disk)
         }
         for disk in disks { disk.paceWrites() }
-        keepRanges()
-        collectGarbage()
+        quorum.tick(lifecycle.rollbackGuard)
+        maintenance.garbage.step(isBackupRecovering: backup.capture?.keeper.isRecovering == true)
         tickTimer?.restart(after: ticks.end(work: nextWork) - self.now)
     }
 
     /// Upkeep takes a step with each tick. That it has begun is found out by the next one, whenever that is.
     private var nextWork: Instant {
-        guard ranges.isEmpty, garbage.isEmpty else { return .origin }
+        guard !replicas.hasOwners, maintenance.garbage.isEmpty else { return .origin }
         return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
     }
 }

@@ -1,6 +1,5 @@
 // A data-plane node: its replicas, its disks and everybody who talks to it, on one event loop.
 
-import BuildInfo
 import Daemon
 import EventLoop
 import KVBase
@@ -18,7 +17,8 @@ import Threads
 import Trust
 import WireProtocol
 
-/// Owns all state of the node; every method runs on the loop's thread.
+/// Creates the parts of a node, connects them, and runs them in order: each turn, each tick and each second.
+/// Every method runs on the loop's thread.
 final class NodeServer: LoopService {
     static let heartbeatInterval = Nanoseconds.milliseconds(150)
     /// How often routers are told again who leads: a controller that lost sight of a leader has told
@@ -28,105 +28,64 @@ final class NodeServer: LoopService {
     /// A replica that stopped may keep so much of its disk's log, for a version that can go on with it.
     static let stoppedLogBytesMax: UInt64 = 1 << 30
 
-    var settings: NodeSettings
-    let loop: EventLoop
-    let log: ComponentLog
-    let metrics: NodeMetrics
+    let context: NodeContext
     let status: NodeStatus
-    let limits: NodeLimits
-    /// That the process may use.
-    let memoryBytes: UInt64
     let observer: (any NodeObserver)?
     let incarnation = Host.randomSeed()
-    var random = SeededRandom(seed: Host.randomSeed())
-    /// What the groups led here are asked, and the newest report of it with its number.
-    @exclusivity(unchecked) var load: LoadMeter
-    @exclusivity(unchecked) var tableLoads = TableLoads()
-    var commandCosts = CommandCosts()
-    var usage: UsageReporter
-    var transactionalTables = TransactionalTables()
-    /// `start` creates it, before lanes read it on other threads.
-    private(set) lazy var costs = RequestCosts(self)
-    private(set) var loadReport = LoadReport(groups: [], shards: [])
-    private(set) var loadNumber: UInt64 = 0
     let vitals: any VitalsSource
-    /// Those that could be opened.
+    /// The disks that could be opened.
     let disks: [Disk]
     let lostDisks: [LostDisk]
-    private(set) var transport: RPCTransport
-    private(set) var peers: PeerLinks
     let keyring: Keyring
     let telemetry: TelemetryReporter
-    var cluster: ClusterView
     let unwrittenBook = PendingAddressBook()
-    /// From the thread that writes them to the disks; there since the start.
+    /// Receives the results of writing the format version to the disks. `start` creates it.
     private(set) var marks: Mailbox<Result<DiskFormatVersions, DatabaseError>>?
-    /// Of the wall clock; shared with whoever shows it.
-    var clockOffset: ClockOffset { status.clockOffset }
-    /// The monotonic clock, read again at each call.
-    var now: Instant { loop.now }
 
-    @exclusivity(unchecked) var replicas = SortedRecords<GroupID, GroupReplica>()
-    /// Groups whose replica here is on its way into or out of being.
-    var creating: [GroupID] = []
+    let replicas = GroupReplicas()
+    private(set) lazy var lifecycle = ReplicaLifecycle(
+        context, replicas: replicas, disks: disks, changes: changes, garbage: maintenance.garbage,
+        backup: backup, controllers: controllers, observer: observer
+    ) { [unowned self] disk, store, restored in
+        GroupReplica(
+            node: self, disk: disk, store: store, restored: restored, seed: context.random.next(),
+            now: now)
+    }
+    /// The replicas that have something to propose or apply at the end of this turn.
     var dirty: [GroupReplica] = []
-    /// Those that have more to apply than fits in a turn.
+    /// The replicas that have more to apply than fits in a turn.
     private var postponed: [GroupReplica] = []
-    /// Answers of groups here to groups here; taken in at the end of the turn.
-    var selfAnswers: [ShardRecords] = []
-    /// Lent to the store of one replica at a time.
-    let changes = EngineChanges()
-    @exclusivity(unchecked) var times: RequestTimes
-    /// Nil without a place for backups of the data, and below level 4.
-    var capture: ChangeCapture?
-    /// Pages of the groups whose changes are sent from here; there once there was something to look at.
-    var pages: PageCopies?
-    private(set) lazy var restores = ArchiveReads(self)
-    private(set) lazy var refills = RangeRefills(self)
-    private(set) lazy var scripts = LuaEngine()
-    private(set) lazy var transfers = Transfers(self)
-    private(set) lazy var strainExchange = StrainExchange(self)
-    private(set) lazy var hub = HubServer(self)
-
-    /// Quorum shards.
-    var ranges = RangeRequests()
-    let keepers: AntiEntropyWorkers
-    var rollbackGuard = RollbackGuard()
-
+    /// It is lent to the store of one replica at a time.
+    private let changes = EngineChanges()
     @exclusivity(unchecked) var ticks: TickSchedule
     var tickTimer: LoopTimer?
 
-    // Upkeep.
-    var garbage = GarbageCollection()
-    private lazy var tombstones = TombstoneSweep(self)
-    private(set) lazy var expiries = ExpirySweep(self)
-    private lazy var pageSweep = PageSweep(self)
-    var survey = ShardSurvey()
-    private(set) lazy var keySizes = KeySizeReporter(self)
-    var digests = ShardDigests()
-    /// Calls back what waits for the surveyors and listers of the disks.
-    private(set) var surveys: Completions
-
     private(set) var server: RPCServer?
-    let controllers = ControllerLinks()
     private var inbound: [InboundConnection] = []
     let sessions = RouterSessions()
-    @exclusivity(unchecked) var unconfirmed = UnconfirmedAnswers()
-    /// Requests that were postponed are tried again soon.
-    var isResuming = false
-    @exclusivity(unchecked) var shares = TurnShares()
-    /// Those that found no time or room, the oldest first. A timer is set for them.
-    var shardReads: [ShardRead] = []
-    /// With frames that are not read to their end, in the order of their turns.
-    var unreadSessions: [RouterSession] = []
-    /// A timer is set for them. Otherwise they are read at the end of this turn.
-    var readsLater = false
-    /// They look keys up ahead of the loop, and run lanes beside it.
-    let readers: Helpers
-    @exclusivity(unchecked) var lanePace: LaneScheduler
-    var isStopping = false
-    /// Leaders take no more requests in: this node is about to end.
-    @exclusivity(unchecked) var refusesRequests = false
+    let intake: RequestIntake
+    let responder: Responder
+    let quorum: QuorumService
+    let hub: HubServer
+    private(set) lazy var scripts = LuaEngine()
+
+    let controllers: ControllerLinks
+    let costs: RequestCosts
+    let loadReporter: LoadReporter
+    var usage: UsageReporter
+
+    let maintenance: Maintenance
+    let backup: BackupAgent
+    let restores: ArchiveReads
+    let transfers: Transfers
+    let shardReads: ShardReadServer
+    let strainExchange: StrainExchange
+
+    var loop: EventLoop { context.loop }
+    var log: ComponentLog { context.log }
+    var metrics: NodeMetrics { context.metrics }
+    var now: Instant { context.now }
+    var level: FormatVersion { context.level }
 
     /// Opens disks and recovers replicas; blocking. `progress` gets sentences for the status line.
     init(
@@ -134,30 +93,17 @@ final class NodeServer: LoopService {
         loop: EventLoop, log: ComponentLog, metrics: NodeMetrics, status: NodeStatus,
         environment: NodeEnvironment, progress: (String) -> Void
     ) throws(DatabaseError) {
-        self.settings = settings
+        let random = SeededRandom(seed: Host.randomSeed())
         var limits = environment.limits
         limits.tuning.retainedBytesMax = settings.retainedBytes
-        self.limits = limits
-        memoryBytes = environment.memoryBytes
         observer = environment.observer
         vitals = environment.vitals
-        self.loop = loop
         ticks = TickSchedule(pauseMin: limits.tuning.tickInterval)
-        load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
+        let load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
         usage = UsageReporter(now: loop.now)
-        times = RequestTimes(slowAfter: settings.slowRequest)
-        keepers = AntiEntropyWorkers()
-        self.log = log
-        self.metrics = metrics
         self.status = status
-        cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
         let readers = Helpers(
-            name: "read", countMax: settings.readThreads - 1,
-            processors: environment.processors)
-        self.readers = readers
-        lanePace = LaneScheduler(
-            threadsMax: min(settings.readThreads, readers.processors),
-            turnBytesMin: limits.laneTurnBytesMin)
+            name: "read", countMax: settings.readThreads - 1, processors: environment.processors)
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
@@ -180,18 +126,42 @@ final class NodeServer: LoopService {
         var hook: () -> Void = {}
         loop.onTurnEnd { hook() }
         let transport = RPCTransport(loop: loop)
-        self.transport = transport
         keyring = Keyring(credentials, loop: loop, log: log)
         telemetry = TelemetryReporter(loop: loop, keyring: keyring)
         keyring.secure(transport)
-        var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
-        peers = PeerLinks(transport: transport) { hello($0) }
-        surveys = Completions(loop) { _ in }
+        context = NodeContext(
+            settings: settings, limits: limits,
+            cluster: ClusterView(directories.known, diskCount: settings.dataDirectories.count),
+            random: random, transport: transport, loop: loop, log: log, metrics: metrics,
+            clockOffset: status.clockOffset)
+        controllers = ControllerLinks(context)
+        maintenance = Maintenance(context, replicas: replicas, disks: disks)
+        backup = BackupAgent(
+            context, replicas: replicas, disks: disks, changes: changes,
+            memoryBytes: environment.memoryBytes)
+        restores = ArchiveReads(context, replicas: replicas)
+        transfers = Transfers(context, replicas: replicas) { [replicas] in replicas[$0]?.party($1) }
+        shardReads = ShardReadServer(context, replicas: replicas)
+        strainExchange = StrainExchange(context, replicas: replicas, disks: disks)
+        hub = HubServer(context, replicas: replicas)
+        quorum = QuorumService(
+            context, replicas: replicas, sessions: sessions, controllers: controllers,
+            sizes: maintenance.sizes, restores: restores)
+        costs = RequestCosts(
+            context, replicas: replicas, sessions: sessions, disks: disks, vitals: vitals,
+            load: load, seed: incarnation)
+        loadReporter = LoadReporter(context, replicas: replicas, costs: costs, vitals: vitals)
+        responder = Responder(
+            context, sessions: sessions, controllers: controllers, quorum: quorum,
+            observer: observer)
+        intake = RequestIntake(
+            context, replicas: replicas, sessions: sessions, responder: responder, costs: costs,
+            quorum: quorum, disks: disks, vitals: vitals, readers: readers, observer: observer)
         hook = { [unowned self] in endTurn() }
-        hello = { [unowned self] expected in self.hello(expects: expected) }
+
         for disk in disks {
             disk.attach(loop)
-            disk.scheduler.setLimit(settings.copyBytesPerSecond)
+            disk.scheduler.setLimit(context.settings.copyBytesPerSecond)
             disk.didFail = { [unowned self] in diskFailed($0) }
         }
         for lost in lostDisks {
@@ -200,14 +170,16 @@ final class NodeServer: LoopService {
                 [LogField("path", lost.path), LogField("reason", lost.error.message)],
                 event: .diskFailed)
         }
-        openCapture()
+        backup.open()
         progress("recovering the replicas")
-        try recoverReplicas()
+        try lifecycle.recoverReplicas()
         status.endRecovery()
-        keyring.knowsNode = { [unowned self] in cluster.isNode($0, named: $1) }
-        peers.didLose = { [unowned self] in peerLost($0, $1) }
-        peers.didOpen = { [unowned self] in keepers.didReach($0, at: self) }
-        peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in roundTrip.observe($0.duration) }
+        keyring.knowsNode = { [unowned self] in context.cluster.isNode($0, named: $1) }
+        context.peers.didLose = { [unowned self] in peerLost($0, $1) }
+        context.peers.didOpen = { [unowned self] in quorum.keepers.didReach($0) }
+        context.peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in
+            roundTrip.observe($0.duration)
+        }
         readAddressBook()
     }
 
@@ -216,31 +188,35 @@ final class NodeServer: LoopService {
         LSMReadCounts.countOnThisThread()
         try vitals.start()
         // This follows the transport's hook, so that a turn's time includes sending.
-        loop.onTurnEnd { [costs] in costs.endTurn() }
+        loop.onTurnEnd { [unowned self] in costs.endTurn() }
         marks = loop.makeMailbox(capacity: 1) { [unowned self] results in
             for result in results { didMark(result) }
         }
         server = try RPCServer(
-            transport: transport, address: settings.rpcAddress,
-            hello: { [unowned self] in hello() },
+            transport: context.transport, address: context.settings.rpcAddress,
+            hello: { [unowned self] in context.hello() },
             accept: { [unowned self] _ in
                 let connection = InboundConnection(node: self)
                 inbound.append(connection)
                 return connection
             })
-        keyring.start { [addresses = settings.controllers] in addresses }
+        keyring.start { [addresses = context.settings.controllers] in addresses }
         keyring.whenReady { [unowned self] in
-            guard !isStopping else { return }
+            guard !context.isStopping else { return }
             controllers.open(
-                settings.controllers.map { ControllerLink(node: self, address: $0) })
+                context.settings.controllers.map {
+                    ControllerLink(
+                        to: $0, context, keyring: keyring, telemetry: telemetry,
+                        sizes: maintenance.sizes, delegate: self)
+                })
         }
         // What recovery found to be amended in the log goes there first.
         for replica in replicas.elements { replica.step(.restarted) }
-        for disk in disks { disk.spills.start(on: disk, of: self) }
+        for disk in disks { disk.spills.start(on: disk, of: replicas, loop: loop) }
         publishStatus()
         startTicks()
         loop.schedule(after: Self.heartbeatInterval, repeating: Self.heartbeatInterval) {
-            [controllers] in controllers.reportSoon()
+            [unowned self] in context.reportSoon()
         }
         loop.schedule(after: Self.reminderInterval, repeating: Self.reminderInterval) {
             [unowned self] in
@@ -258,32 +234,27 @@ final class NodeServer: LoopService {
         loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
             everySecond()
         }
-        if settings.dataBackup != nil {
+        if context.settings.dataBackup != nil {
             loop.schedule(
                 after: ChangeCapture.tickInterval, repeating: ChangeCapture.tickInterval
-            ) { [unowned self] in capture?.tick() }
+            ) { [unowned self] in backup.capture?.tick() }
         }
     }
 
-    func hello(expects: NodeID = .none) -> Hello {
-        Hello(
-            role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,
-            name: settings.name, version: BuildInfo.version, levels: .own(from: level),
-            supportsTelemetry: true)
+    func receive(_ message: PeerMessage, from sender: NodeID) {
+        metrics.peerMessages.increment()
+        guard let replica = replicas[message.group], replica.id == message.to else { return }
+        replica.receive(message.message, from: message.from, node: sender)
     }
-
-    func replica(_ group: GroupID) -> GroupReplica? { replicas[group] }
 
     // MARK: The turn
 
     private func endTurn() {
-        if !unreadSessions.isEmpty, !readsLater { readOn() }
+        intake.readDeferredFrames()
         // Proposing and applying may dirty replicas again (a group of one commits on its own).
         var rounds = 0
-        while !dirty.isEmpty || !selfAnswers.isEmpty, rounds < 16 {
-            var answers: [ShardRecords] = []
-            swap(&answers, &selfAnswers)
-            for answer in answers { receive(answer) }
+        while !dirty.isEmpty || shardReads.hasOwnAnswers, rounds < 16 {
+            shardReads.deliverOwnAnswers()
             var batch: [GroupReplica] = []
             swap(&batch, &dirty)
             for (place, replica) in batch.enumerated() {
@@ -295,17 +266,17 @@ final class NodeServer: LoopService {
             rounds += 1
         }
         // Without a timer, the next turn could wait for the poll's timeout.
-        if !selfAnswers.isEmpty { loop.schedule(after: .zero) {} }
+        if shardReads.hasOwnAnswers { loop.schedule(after: .zero) {} }
         for disk in disks { disk.submit() }
         if controllers.flush() {
-            survey.forgetChanges()
-            keepers.forgetChanges()
+            maintenance.sizes.forgetChanges()
+            quorum.keepers.forgetChanges()
         }
-        shares = TurnShares()
-        lanePace.endTurn()
+        context.shares = TurnShares()
+        intake.lanePace.endTurn()
         measureAnswers()
         sessions.flush()
-        peers.flush()
+        context.peers.flush()
     }
 
     /// Lets a replica go on applying in the next turn, after whatever else has arrived.
@@ -328,10 +299,10 @@ final class NodeServer: LoopService {
     private func everySecond() {
         for disk in disks where disk.failure == nil {
             disk.measure()
-            disk.spills.enforceLimits(on: disk, of: self)
+            if !context.isStopping { disk.spills.enforceLimits(on: disk, of: replicas) }
             disk.reclaimIfDue()
             disk.relieveTree()
-            tombstones.resume(on: disk)
+            maintenance.tombstones.resume(on: disk)
             if let warning = disk.log.takeWarning() { log.warning(warning) }
             if disk.engineFigures.unflushedBytes > Self.unflushedBytesMax { checkpoint(disk) }
         }
@@ -341,25 +312,25 @@ final class NodeServer: LoopService {
             if replica.disk.isSpent, replica.holdsDroppedTable {
                 replica.disk.makeRoomForDeletion()
             }
-            replica.dropUnneededSnapshot()
+            replica.pushedSnapshots?.dropIfUnneeded()
         }
-        surveyShards()
-        keySizes.step()
-        pageSweep.step()
-        loadReport = measureLoad()
-        loadNumber += 1
+        maintenance.scanShards()
+        loadReporter.measure(canReport: controllers.canReport)
         ping()
         transfers.closeSilentLinks()
-        scrub()
+        maintenance.scrubs.tick()
         markDisks()
-        backUp()
+        backup.reportProgress()
+        restores.tidy()
+        quorum.refills.tick()
+        backup.copyPages()
         publishStatus()
     }
 
     func checkpoint(_ disk: Disk) {
         disk.checkpoint(
             replicas.elements.filter { $0.disk === disk && !$0.isFailed },
-            backedUp: capture?.keeper.neededLog(at: now))
+            backedUp: backup.capture?.keeper.neededLog(at: now))
         guard disk.failure == nil, disk.log.bytesSinceOldestNeeded > Self.stoppedLogBytesMax
         else { return }
         for replica in replicas.elements where replica.disk === disk && replica.isFailed {
@@ -380,12 +351,12 @@ final class NodeServer: LoopService {
         let isInLog = if case .damaged(_, inLog: true) = disk.scrub.outcome { true } else { false }
         if error.fault == .damaged, !isInLog { metrics.engineChecksumFailures.increment() }
         for replica in replicas.elements where replica.disk === disk { replica.fail(error) }
-        controllers.reportSoon()
+        context.reportSoon()
     }
 
     private func peerLost(_ peer: NodeID, _ reason: DatabaseError?) {
         controllers.reportUnreachable(peer)
-        keepers.didLose(peer)
+        quorum.keepers.didLose(peer)
         for replica in replicas.elements {
             for member in replica.core.membership.all where member.node == peer {
                 replica.step(.unreachable(member.replica))
@@ -395,17 +366,10 @@ final class NodeServer: LoopService {
 
     func forget(_ connection: InboundConnection) { inbound.removeAll { $0 === connection } }
 
-    // MARK: Replicas
-
-    func add(_ replica: GroupReplica) {
-        replicas.set(replica, for: replica.group)
-        ranges.add(replica)
-        expectWork(at: replica.restsUntil)
-    }
-
     /// Replicas refer to the node, so a process that outlives the node calls this after `close`.
     func releaseReplicas() {
-        (replicas, dirty, postponed) = (SortedRecords(), [], [])
-        (ranges, garbage) = (RangeRequests(), GarbageCollection())
+        (dirty, postponed) = ([], [])
+        replicas.removeAll()
+        maintenance.garbage.removeAll()
     }
 }

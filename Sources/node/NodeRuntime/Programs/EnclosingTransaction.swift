@@ -37,7 +37,7 @@ struct EnclosingTransaction {
             (operation, transaction) throws(DatabaseError) in
             try replica.log(
                 operation, transaction, waiter,
-                lookingUntil: replica.node.now + NodeServer.engineShare, programKeys: keys)
+                lookingUntil: replica.node.now + TurnShares.engineShare, programKeys: keys)
         }
     }
 

@@ -84,7 +84,7 @@ final class ProgramQueue {
         let job = Job(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
             number: operation.number, program: try Program(operation.value),
-            transaction: transaction, waiter: waiter, seed: node.random.next(),
+            transaction: transaction, waiter: waiter, seed: node.context.random.next(),
             deadline: node.now + ShardCopies.operationWait)
         guard transaction == nil || job.program.isTransaction else {
             throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
@@ -139,7 +139,7 @@ final class ProgramQueue {
     /// than the programs saw, and nothing that a reader found expired comes back.
     func evaluate(wallClock: UInt64) {
         let isStateKnown = knowsUnapplied && !replica.requests.hasCommands
-        let end = node.shares.programs.end(from: node.now)
+        let end = node.context.shares.programs.end(from: node.now)
         var isOutOfTime = false
         var waiting: [Job] = []
         reservations.beginRound()
@@ -243,7 +243,7 @@ final class ProgramQueue {
     private func sendFetches() {
         let (node, group) = (node, replica.group)
         while let request = former.nextRequest(
-            for: group, now: node.now, token: { node.random.next() })
+            for: group, now: node.now, token: { node.context.random.next() })
         {
             replica.ask(request)
         }
@@ -278,24 +278,24 @@ final class ProgramQueue {
             }
         }
         replica.countResponse(bytes: sent, owned, job.waiter)
-        node.load.add(bytes: sent, to: owned, group: replica.group)
+        node.costs.load.add(bytes: sent, to: owned, group: replica.group)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
         for (index, run) in output.runs.enumerated() {
             let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
-            node.commandCosts.add(
+            node.costs.commandCosts.add(
                 CommandCosts.Call(
                     name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
             guard index < output.keys.count else { continue }
             output.keys[index].withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
-                node.load.sample($0, of: owned, group: replica.group, time: time)
+                node.costs.load.sample($0, of: owned, group: replica.group, time: time)
             }
         }
     }
 
     private func respond(to waiter: Waiter, with result: ProgramResult) {
         result.encode().withUnsafeBytes {
-            node.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+            node.responder.answer(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }
 

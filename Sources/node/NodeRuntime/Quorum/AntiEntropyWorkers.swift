@@ -37,7 +37,11 @@ final class AntiEntropyWorkers {
     /// Nobody waits for an answer any more.
     private static let answerTime = Nanoseconds.seconds(60)
 
-    private let tuning: AntiEntropyWorker.Tuning
+    /// Delivers a request to a replica on this node or on the given one.
+    var send: (QuorumRequest, NodeID?) -> Void = { _, _ in }
+    private let context: NodeContext
+    private let replicas: GroupReplicas
+    private let sizes: ShardSurvey
     private var kept = SortedRecords<ShardID, Kept>()
     /// By the number that a request had on its way, which no other ever has. For look-up only.
     private var sent: [UInt64: Sent] = [:]
@@ -55,32 +59,36 @@ final class AntiEntropyWorkers {
     private var tickAt = Instant.origin
     private var lookAt = Instant.origin
 
-    init(tuning: AntiEntropyWorker.Tuning = AntiEntropyWorker.Tuning()) { self.tuning = tuning }
+    init(_ context: NodeContext, replicas: GroupReplicas, sizes: ShardSurvey) {
+        self.context = context
+        self.replicas = replicas
+        self.sizes = sizes
+    }
 
-    func tick(_ node: NodeServer) {
-        let now = node.now
+    func tick() {
+        let now = context.now
         guard now >= tickAt else { return }
         tickAt = now + Self.tickInterval
         if now >= lookAt {
             lookAt = now + Self.lookInterval
-            look(at: node)
+            look()
         }
-        for one in kept.elements { tick(one, at: node) }
+        for one in kept.elements { tick(one) }
     }
 
-    private func tick(_ one: Kept, at node: NodeServer) {
-        step(one.keeper.shard, at: node) { keeper, effects in
-            keeper.tick(newestDelete: one.newestDelete, now: node.now, into: &effects)
+    private func tick(_ one: Kept) {
+        step(one.keeper.shard) { keeper, effects in
+            keeper.tick(newestDelete: one.newestDelete, now: context.now, into: &effects)
         }
     }
 
-    func receive(_ answer: QuorumAnswer, at node: NodeServer) {
+    func receive(_ answer: QuorumAnswer) {
         guard let asked = sent.removeValue(forKey: answer.number) else { return }
         kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(answer.strain))
         var answer = answer
         answer.number = asked.number
-        step(asked.shard, at: node) { keeper, effects in
-            keeper.receive(answer, now: node.now, into: &effects)
+        step(asked.shard) { keeper, effects in
+            keeper.receive(answer, now: context.now, into: &effects)
         }
     }
 
@@ -89,46 +97,47 @@ final class AntiEntropyWorkers {
     func keeps(_ shard: ShardID) -> Bool { kept[shard] != nil }
 
     /// Another node looks after the shard.
-    func didHear(of held: HeldRange, from peer: NodeID, at node: NodeServer) {
+    func didHear(of held: HeldRange, from peer: NodeID) {
         if keeps(held.shard.id),
-            let rival = held.placement.owners.first(where: { node.home(of: $0, held) == peer }),
-            !held.placement.keeper(held.core.id, yieldsTo: rival, at: node.level)
+            let rival = held.placement.owners.first(where: { home(of: $0, held) == peer }),
+            !held.placement.keeper(held.core.id, yieldsTo: rival, at: context.level)
         {
             return
         }
-        heardAt[held.shard.id] = node.now
+        heardAt[held.shard.id] = context.now
     }
 
     func didLose(_ peer: NodeID) { lost.insert(peer) }
 
     /// Keepers must know that it was away before it answers them again.
-    func didReach(_ peer: NodeID, at node: NodeServer) {
-        if lost.contains(peer) { look(at: node) }
+    func didReach(_ peer: NodeID) {
+        if lost.contains(peer) { look() }
     }
 
-    private func isNeglected(_ held: HeldRange, at node: NodeServer) -> Bool {
+    private func isNeglected(_ held: HeldRange) -> Bool {
         guard let heard = heardAt[held.shard.id] else {
-            heardAt[held.shard.id] = node.now
+            heardAt[held.shard.id] = context.now
             return false
         }
-        return node.now - heard > held.placement.takeOverDelay(of: held.core.id, at: node.level)
+        return context.now - heard
+            > held.placement.takeOverDelay(of: held.core.id, at: context.level)
     }
 
-    private func look(at node: NodeServer) {
+    private func look() {
         var looked: Set<ShardID> = []
         hintBytes = 0
-        for replica in node.ranges.all where !replica.isFailed && replica.core.canPropose {
+        for replica in replicas.owners where !replica.isFailed && replica.core.canPropose {
             guard let ranges = replica.store.ranges else { continue }
             for held in ranges.ranges.elements where held.isMember {
                 if held.isSubstitute {
-                    hintBytes += node.survey.reports[held.shard.id]?.bytes ?? 0
+                    hintBytes += sizes.reports[held.shard.id]?.bytes ?? 0
                 }
                 let isKept =
-                    node.isFirst(held)
-                    || !held.isSubstitute && isNeglected(held, at: node)
+                    isFirst(held)
+                    || !held.isSubstitute && isNeglected(held)
                 if isKept {
                     looked.insert(held.shard.id)
-                    keep(held, replica, ranges, node)
+                    keep(held, replica, ranges)
                 }
                 note(held, ranges, isKept ? kept[held.shard.id]?.keeper : nil)
             }
@@ -137,12 +146,12 @@ final class AntiEntropyWorkers {
             forget(one.keeper.shard)
         }
         for known in reports.elements
-        where node.ranges[known.replica]?.store.ranges?[known.report.shard]?.isMember != true {
+        where replicas[owner: known.replica]?.store.ranges?[known.report.shard]?.isMember != true {
             reports.remove(known.report.shard)
             heardAt[known.report.shard] = nil
         }
         lost = []
-        let old = node.now
+        let old = context.now
         sent = sent.filter { old - $0.value.at < Self.answerTime }
     }
 
@@ -153,35 +162,35 @@ final class AntiEntropyWorkers {
     }
 
     private func keep(
-        _ held: HeldRange, _ replica: GroupReplica, _ ranges: RangeStore, _ node: NodeServer
+        _ held: HeldRange, _ replica: GroupReplica, _ ranges: RangeStore
     ) {
         let shard = held.shard.id
         if let known = kept[shard], known.replica != replica.id { forget(shard) }
         if kept[shard] == nil {
             let keeper = AntiEntropyWorker(
                 of: held.shard.range, shard, terms: held.terms, placement: held.placement,
-                tuning: tuning, now: node.now)
+                tuning: AntiEntropyWorker.Tuning(), now: context.now)
             kept.set(
                 Kept(replica: replica.id, keeper: keeper, scheduler: replica.disk.scheduler),
                 for: shard)
         }
         let away = held.placement.members.filter { member in
             guard member != replica.id else { return false }
-            return node.home(of: member, held).map { lost.contains($0) || !node.peers.isOpen($0) }
+            return home(of: member, held).map { lost.contains($0) || !context.peers.isOpen($0) }
                 ?? true
         }
         kept.update(shard) { one in
             one.keeper.place(held.placement)
-            one.keeper.resumesCopies = node.level >= .bulkTransfers
+            one.keeper.resumesCopies = context.level >= .bulkTransfers
             one.isPaused = held.placement.newcomer.map(replica.fills.isHeld) ?? false
-            one.keeper.miss(away, now: node.now)
+            one.keeper.miss(away, now: context.now)
             one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes
             one.newestDelete = ranges.newestDelete(in: shard)
         }
     }
 
     private func step(
-        _ shard: ShardID, at node: NodeServer,
+        _ shard: ShardID,
         _ body: (inout AntiEntropyWorker, inout [AntiEntropyWorker.Effect]) -> Void
     ) {
         var effects: [AntiEntropyWorker.Effect] = []
@@ -190,19 +199,19 @@ final class AntiEntropyWorkers {
             one.keeper.restsUntil = mayCopy ? .origin : .distantFuture
             body(&one.keeper, &effects)
         }
-        if kept[shard]?.keeper.isResting == true { requestGrant(for: shard, at: node) }
+        if kept[shard]?.keeper.isResting == true { requestGrant(for: shard) }
         for effect in effects {
             switch effect {
             case .send(var request):
                 charge(request.content, to: shard)
                 lastNumber += 1
-                sent[lastNumber] = Sent(shard: shard, number: request.number, at: node.now)
+                sent[lastNumber] = Sent(shard: shard, number: request.number, at: context.now)
                 request.number = lastNumber
-                let held = kept[shard].flatMap { node.ranges[$0.replica]?.store.ranges?[shard] }
-                node.send(request, to: held.flatMap { node.home(of: request.replica, $0) })
-            case .delivered: node.metrics.hintsDelivered.increment()
-            case .repaired: node.metrics.rangesRepaired.increment()
-            case .filled, .compared: node.metrics.rangeRounds.increment()
+                let held = kept[shard].flatMap { replicas[owner: $0.replica]?.store.ranges?[shard] }
+                send(request, held.flatMap { home(of: request.replica, $0) })
+            case .delivered: context.metrics.hintsDelivered.increment()
+            case .repaired: context.metrics.rangesRepaired.increment()
+            case .filled, .compared: context.metrics.rangeRounds.increment()
             }
         }
     }
@@ -217,13 +226,13 @@ final class AntiEntropyWorkers {
         }
     }
 
-    private func requestGrant(for shard: ShardID, at node: NodeServer) {
+    private func requestGrant(for shard: ShardID) {
         guard let waiting = kept[shard], !waiting.isPaused, waiting.request?.isWaiting != true
         else { return }
-        let request = waiting.scheduler.request(.move) { [unowned self, unowned node] _ in
+        let request = waiting.scheduler.request(.move) { [unowned self] _ in
             kept.update(shard) { $0.hasGrant = true }
             guard let one = kept[shard] else { return }
-            tick(one, at: node)
+            tick(one)
             // It may be waiting for an answer, which must not hold up the next in line.
             one.scheduler.charge(.move, bytes: 0)
         }
@@ -256,24 +265,23 @@ final class AntiEntropyWorkers {
 
     /// The controllers were told.
     func forgetChanges() { changed.removeAll(keepingCapacity: true) }
-}
 
-extension NodeServer {
     /// No owner that stands before this node's is up, as far as it knows.
-    fileprivate func isFirst(_ held: HeldRange) -> Bool {
-        held.placement.isKeeper(held.core.id, at: level) {
-            home(of: $0, held).map(peers.isOpen) ?? false
+    private func isFirst(_ held: HeldRange) -> Bool {
+        held.placement.isKeeper(held.core.id, at: context.level) {
+            home(of: $0, held).map(context.peers.isOpen) ?? false
         }
     }
 
     /// Where a replica of the shard is. Those of another group may have it too while it moves.
-    fileprivate func home(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
+    private func home(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
         func place(in group: Group) -> NodeID? {
             group.placements.first { $0.replica == replica }?.node
         }
-        return cluster.map.groups[held.shard.group].flatMap(place)
-            ?? cluster.map.groups.elements.lazy.filter { !$0.isLed }.compactMap(place).first
+        return context.cluster.map.groups[held.shard.group].flatMap(place)
+            ?? context.cluster.map.groups.elements.lazy.filter { !$0.isLed }.compactMap(place).first
     }
+
 }
 
 extension QuorumRequest.Content {

@@ -34,12 +34,12 @@ struct RollbackGuard {
         do throws(DatabaseError) {
             try DurableFile.replace(markerPath(replica), with: [])
         } catch {
-            replica.node.log.error(
+            replica.context.log.error(
                 "cannot record that the disk was rolled back to an older state: do not restart"
                     + " this node until the replica is replaced",
                 [LogField("group", replica.group), LogField("reason", error.message)])
-            replica.node.loop.schedule(after: .seconds(10)) {
-                if replica.node.replica(replica.group) === replica { writeMarker(replica) }
+            replica.context.loop.schedule(after: .seconds(10)) {
+                if replica.node.replicas[replica.group] === replica { writeMarker(replica) }
             }
         }
     }

@@ -12,16 +12,18 @@ extension GroupReplica {
     /// The own log has become longer. A leader that may not serve reads may have a successor that lacks it. Reads that
     /// wait for a majority may stand before these writes: as in `takeAlone`, they are to be answered first.
     func answerAlone() {
-        let now = node.now
-        guard !isFailed, core.canServeReads(at: now), !node.unconfirmed.hasRead(of: group) else {
+        let now = context.now
+        guard !isFailed, core.canServeReads(at: now), !node.responder.unconfirmed.hasRead(of: group)
+        else {
             return
         }
         let answers = requests.takeAlone(
-            through: core.stored, committed: core.commit, lagMax: node.limits.tuning.leaseDuration,
+            through: core.stored, committed: core.commit,
+            lagMax: node.context.limits.tuning.leaseDuration,
             at: now
         )
         for (waiter, sequencer) in answers {
-            node.answer(waiter, flags: .byLeader, sequencer: sequencer)
+            node.responder.answer(waiter, flags: .byLeader, sequencer: sequencer)
         }
     }
 
@@ -29,9 +31,9 @@ extension GroupReplica {
 
     /// A write would wait in vain, and the client need not find that out at its deadline.
     func checkVoters() throws(DatabaseError) {
-        guard let straggler = core.straggler(at: node.now) else { return }
+        guard let straggler = core.straggler(at: context.now) else { return }
         answersForAll.noteRefusal()
-        let home = nodeOf(straggler).flatMap { node.cluster.map.nodes[$0]?.name } ?? "a replica"
+        let home = nodeOf(straggler).flatMap { context.cluster.map.nodes[$0]?.name } ?? "a replica"
         throw DatabaseError(
             .overloaded,
             "\(home) does not answer or is behind, so not every replica would have the write; "
@@ -44,7 +46,7 @@ extension GroupReplica {
             waiter: outcome.waiter, found: outcome.found, sequencer: outcome.sequencer,
             payload: outcome.answer)
         guard isLeader else { return send(answer, []) }
-        answersForAll.hold(answer, until: store.state.applied.index, at: node.now)
+        answersForAll.hold(answer, until: store.state.applied.index, at: context.now)
         core.awaitAllVoters(through: store.state.applied.index)
     }
 
@@ -56,8 +58,8 @@ extension GroupReplica {
     }
 
     func answerOverdue() {
-        for answer in answersForAll.takeOverdue(at: node.now) { send(answer, []) }
-        if answersForAll.isBlocked, core.straggler(at: node.now) == nil {
+        for answer in answersForAll.takeOverdue(at: context.now) { send(answer, []) }
+        if answersForAll.isBlocked, core.straggler(at: context.now) == nil {
             answersForAll.noteAllVotersPresent()
         }
     }
@@ -65,7 +67,7 @@ extension GroupReplica {
     /// Without `.byAll` the router says that the outcome is not what was asked for.
     func send(_ answer: PendingFullAcks.Answer, _ flags: ResponseFlags) {
         answer.payload.withUnsafeBytes {
-            node.answer(
+            node.responder.answer(
                 answer.waiter, flags: answer.found ? flags.union(.found) : flags,
                 sequencer: answer.sequencer, payload: $0)
         }

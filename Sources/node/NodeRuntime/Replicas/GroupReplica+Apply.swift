@@ -15,7 +15,7 @@ extension GroupReplica {
     /// over `applyBytesMax` (a restart has everything since the last checkpoint to apply) or takes
     /// longer than `engineShare` has to wait for the next turn. `others` apply after it in this one.
     func applyCommitted(before others: ArraySlice<GroupReplica>) {
-        var room = node.limits.applyBytesMax
+        var room = context.limits.applyBytesMax
         while backlog.isDue, !isFailed, !isInstallingSnapshot {
             // What the engine cannot take without waiting would hold up the loop.
             guard !store.engine.isHeldUp else { return applyLater() }
@@ -23,7 +23,8 @@ extension GroupReplica {
                 backlog.endTurn()
                 return node.postpone(self)
             }
-            guard handovers.prepareBatch() else { return }
+            guard handovers.prepareBatch(startingWith: backlog.entries.first?.handoverCommand)
+            else { return }
             guard fetchRecords() else {
                 backlog.postpone()
                 return node.postpone(self)
@@ -37,7 +38,7 @@ extension GroupReplica {
     /// The default suits a disk that lacks room, or a process that lacks descriptors.
     func applyLater(after delay: Nanoseconds = .milliseconds(100)) {
         backlog.postpone()
-        node.loop.schedule(after: delay) { [weak self] in self?.resumeApplying() }
+        context.loop.schedule(after: delay) { [weak self] in self?.resumeApplying() }
     }
 
     /// The next turn has come.
@@ -54,13 +55,13 @@ extension GroupReplica {
     {
         let changes = store.changes
         store.begin()
-        changes.notesChanges = node.capture != nil || node.observer != nil
+        changes.notesChanges = node.backup.capture != nil || node.observer != nil
         changes.allowsHandovers = node.allowsHandovers
         let before = store.state.applied
         var count = 0
-        let began = node.now
-        let end = began + NodeServer.engineShare
-        if isAwaited { node.metrics.applyWait.observe(began - backlog.firstCame) }
+        let began = context.now
+        let end = began + TurnShares.engineShare
+        if isAwaited { context.metrics.applyWait.observe(began - backlog.firstCame) }
         do throws(DatabaseError) {
             while count < backlog.entries.count, !changes.asksForDigest, changes.exchange == nil,
                 room > 0
@@ -68,7 +69,7 @@ extension GroupReplica {
                 let entry = backlog.entries[count]
                 if count > 0, entry.isLargeTransaction || entry.handoverCommand != nil { break }
                 if entry.index > backlog.readAheadThrough, store.engine.wantsReadAhead {
-                    node.readAhead(from: count, of: self, then: others)
+                    node.intake.readAhead(from: count, of: self, then: others)
                 }
                 changes.fetched = backlog.fetched.take()
                 defer { changes.fetched = nil }
@@ -91,14 +92,14 @@ extension GroupReplica {
                     store.endEntry(at: position, last: last)
                 }
                 room -= max(entry.payload.count, changes.workBytes - workBefore)
-                if node.now > end { room = 0 }
+                if context.now > end { room = 0 }
             }
             if changes.changedState { shardTransfers.willCommit(changes.contents.state) }
             checkTransition(to: changes.contents.state)
             try store.commit()
         } catch {
             for outcome in changes.outcomes {
-                node.answer(outcome.waiter, error: Self.outcomeUnknown(error))
+                node.responder.answer(outcome.waiter, error: Self.outcomeUnknown(error))
             }
             if error.fault != nil {
                 disk.report(error)
@@ -112,14 +113,14 @@ extension GroupReplica {
             }
             return false
         }
-        let ended = node.now
-        node.metrics.applyDuration.observe(ended - began)
-        node.metrics.appliedEntries.increment(by: UInt64(count))
-        node.metrics.engineBatches.increment()
+        let ended = context.now
+        context.metrics.applyDuration.observe(ended - began)
+        context.metrics.appliedEntries.increment(by: UInt64(count))
+        context.metrics.engineBatches.increment()
         keepSlow(changes.outcomes, applying: began, applied: ended)
         mark = max(mark, changes.mark)
         node.observer?.didApply(backlog.entries[..<count], at: self)
-        node.capture?.take(backlog.entries[..<count], of: self, behind: before)
+        node.backup.capture?.take(backlog.entries[..<count], of: self, behind: before)
         backlog.didApply(count)
         clock.observe(store.state.floor)
         for number in changes.settled { settledWrites.record(number) }
@@ -128,18 +129,18 @@ extension GroupReplica {
         let (changedState, movedCursor) = (changes.changedState, changes.movedCursor)
         for outcome in changes.outcomes { answer(outcome) }
         for command in commands { note(command) }
-        if changedState, !store.garbage.isEmpty { node.garbage.add(self) }
+        if changedState, !store.garbage.isEmpty { node.maintenance.garbage.add(self) }
         step(.applied(store.state.applied.index))
-        dropUnneededSnapshot()
+        pushedSnapshots?.dropIfUnneeded()
         announceLeadership()
         if changedState || movedCursor { continueCopies() }
-        if changedState { node.controllers.reportSoon() }
+        if changedState { context.reportSoon() }
         // The engine is still as the batch has left it. Without a digest the controller asks again.
         for applied in commands where !store.isSuspect {
             guard let owned = applied.effect.verified else { continue }
             let inspects = if case .shard(.inspect) = applied.command { true } else { false }
             do throws(DatabaseError) {
-                try node.digest(owned, of: self, checksCollections: inspects)
+                try node.maintenance.digests.start(owned, of: self, checksCollections: inspects)
             } catch {
                 disk.report(error)
             }
@@ -154,18 +155,18 @@ extension GroupReplica {
         if applied.changedCount, case .shard(let command) = applied.command {
             switch command {
             case .split(let shard, _, let key, let right):
-                node.load.split(shard, at: key, into: right)
-            case .merge(let shard, _, let right, _): node.load.merge(shard, with: right)
+                node.costs.load.split(shard, at: key, into: right)
+            case .merge(let shard, _, let right, _): node.costs.load.merge(shard, with: right)
             default: break
             }
         }
         if isLeader, case .shard(let command) = applied.command {
             switch command {
             case .fence(let shard, _, _):
-                node.load.leave(shard, from: group)
-                node.publishSize(ofFenced: shard, in: self)
+                node.costs.load.leave(shard, from: group)
+                node.maintenance.sizes.publishSize(ofFenced: shard, in: self)
             case .activate(let shard, _, _, _), .takeOver(let shard, _, _, _):
-                node.load.come(shard.id, to: group, now: node.now)
+                node.costs.load.come(shard.id, to: group, now: context.now)
             default: break
             }
         }
@@ -173,33 +174,33 @@ extension GroupReplica {
             disk.reclaim(store.range(of: flushed), of: store.engineKind)
         }
         if let absorbed = applied.effect.absorbed {
-            node.survey.forget(absorbed, through: Epoch(UInt32.max))
+            node.maintenance.sizes.forget(absorbed, through: Epoch(UInt32.max))
         }
         if let restored = applied.effect.restored?.shard {
-            node.pages?.renew(restored.range, of: restored.table, in: group)
+            node.backup.pages?.renew(restored.range, of: restored.table, in: group)
         }
         if let removed = applied.effect.garbage {
-            node.survey.forget(removed.shard.id, through: removed.shard.epoch)
+            node.maintenance.sizes.forget(removed.shard.id, through: removed.shard.epoch)
         }
     }
 
     /// This replica alone cannot go on. The others of the group may, and so does all else on the disk.
     func stop(because reason: String) {
-        node.log.error(
+        context.log.error(
             "replica stopped and must be replaced",
             [LogField("group", group), LogField("reason", reason)],
             event: .replicaStopped)
         end(DatabaseError(.unavailable, "the replica of group \(group) stopped: \(reason)"))
-        node.controllers.reportSoon()
+        context.reportSoon()
     }
 
     /// Notes the stages of the writes that took long.
     private func keepSlow(_ outcomes: [EngineChanges.Outcome], applying: Instant, applied: Instant)
     {
-        let slowBound = node.times.slowBound
+        let slowBound = context.times.slowBound
         for outcome in outcomes where outcome.waiter.slot >= 0 {
             guard slowBound.isPassed(by: outcome.waiter.age(at: applied)) else { continue }
-            node.times.keep(
+            context.times.keep(
                 WriteStages(
                     group: group, proposed: outcome.proposed, committed: backlog.lastCame,
                     applying: applying, applied: applied), of: outcome.waiter)
@@ -215,9 +216,9 @@ extension GroupReplica {
         let applied = settlement.applied
         store.changes.proposed = applied?.proposed ?? .origin
         if let applied {
-            node.metrics.commitDuration.observe(backlog.lastCame - applied.proposed)
-            node.metrics.proposalsCommitted.increment()
-            for waiter in applied.marks { node.finishCommand(waiter, error: nil) }
+            context.metrics.commitDuration.observe(backlog.lastCame - applied.proposed)
+            context.metrics.proposalsCommitted.increment()
+            for waiter in applied.marks { node.controllers.finish(waiter, error: nil) }
         }
         return applied
     }
@@ -242,7 +243,7 @@ extension GroupReplica {
                 // Nobody waits for what a restart replays.
                 let isAsked =
                     isInherited
-                    && batch.base.time + SettledWrites.ageInterval.count > node.versionTime
+                    && batch.base.time + SettledWrites.ageInterval.count > context.versionTime
                 while true {
                     while let read = reads.first, read.place == done {
                         reads.removeFirst()
@@ -275,7 +276,7 @@ extension GroupReplica {
             }
         } catch {
             for waiter in requests?.waiters[done...] ?? [] {
-                node.answer(waiter, error: Self.outcomeUnknown(error))
+                node.responder.answer(waiter, error: Self.outcomeUnknown(error))
             }
             for read in reads { answerNotLeader(read.waiter) }
             throw error
@@ -290,12 +291,12 @@ extension GroupReplica {
                     answer: outcome.answer, previous: outcome.previous), of: number)
         }
         if let error = outcome.error {
-            node.answer(outcome.waiter, error: error, sequencer: outcome.sequencer)
+            node.responder.answer(outcome.waiter, error: error, sequencer: outcome.sequencer)
         } else if outcome.waiter.acks == .all {
             keepForAll(outcome)
         } else {
             outcome.answer.withUnsafeBytes {
-                node.answer(
+                node.responder.answer(
                     outcome.waiter, flags: outcome.found ? .found : [],
                     sequencer: outcome.sequencer, payload: $0)
             }

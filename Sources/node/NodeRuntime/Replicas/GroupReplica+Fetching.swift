@@ -19,7 +19,9 @@ extension GroupReplica {
         if backlog.fetched == nil {
             let entry = backlog.entries[0]
             let hasTime = entry.withLargeTransaction { transaction in
-                guard node.now <= node.shares.fetching.end(from: node.now) else { return false }
+                guard context.now <= context.shares.fetching.end(from: context.now) else {
+                    return false
+                }
                 if !isReadQuickly(transaction) {
                     backlog.fetched = store.recordsToFetch(for: transaction)
                 }
@@ -28,8 +30,8 @@ extension GroupReplica {
             if hasTime == false { return false }
         }
         guard var fetched = backlog.fetched.take() else { return true }
-        let end = node.shares.fetching.end(from: node.now)
-        while !fetched.wanted.isEmpty, node.now <= end { fetchRound(&fetched, until: end) }
+        let end = context.shares.fetching.end(from: context.now)
+        while !fetched.wanted.isEmpty, context.now <= end { fetchRound(&fetched, until: end) }
         backlog.fetched = fetched
         return fetched.wanted.isEmpty
     }
@@ -43,18 +45,19 @@ extension GroupReplica {
         guard store.imports.isEmpty else { return false }
         let oneIn: UInt64 = 16
         var sample = transaction
-        sample.operations = transaction.operations.filter { _ in node.random.chance(1, in: oneIn) }
-        sample.watched = transaction.watched.filter { _ in node.random.chance(1, in: oneIn) }
+        sample.operations = transaction.operations.filter { _ in context.random.chance(1, in: oneIn)
+        }
+        sample.watched = transaction.watched.filter { _ in context.random.chance(1, in: oneIn) }
         let keys = store.recordsToFetch(for: sample).wanted
-        let end = node.now + Nanoseconds(NodeServer.engineShare.count / oneIn)
+        let end = context.now + Nanoseconds(TurnShares.engineShare.count / oneIn)
         return keys.allSatisfy { key in
             _ = try? store.engine.value(of: key)
-            return node.now <= end
+            return context.now <= end
         }
     }
 
     private func fetchRound(_ fetched: inout FetchedRecords, until end: Instant) {
-        var count = node.readAheadCount(of: store.engine)
+        var count = node.intake.readAheadCount(of: store.engine)
         if store.engine.wantsReadAhead {
             var wanted = WantedKeys()
             var budget = ReadAheadBudget(keys: count)
@@ -63,11 +66,11 @@ extension GroupReplica {
                 guard wanted.endPart(if: { budget.admit(keys: $0, bytes: $1) }) else { break }
             }
             count = wanted.count
-            node.readAhead(wanted, in: store.engine)
+            node.intake.readAhead(wanted, in: store.engine)
         }
         for _ in 0..<count {
             fetched.findNext { try store.engine.value(of: $0) }
-            if fetched.wanted.isEmpty || node.now > end { return }
+            if fetched.wanted.isEmpty || context.now > end { return }
         }
     }
 }

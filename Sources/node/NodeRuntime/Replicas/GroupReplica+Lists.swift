@@ -45,7 +45,7 @@ extension GroupReplica {
                 return true
             }
         }
-        node.metrics.lists.increment()
+        context.metrics.lists.increment()
         let timer = PageTimer(node.vitals.threadClock)
         // Views may be used up.
         let view = isWide ? try? store.engine.snapshot() : nil
@@ -77,7 +77,7 @@ extension GroupReplica {
             try countImporting(operation, request, parts, overlays: overlays, waiter: waiter)
             return true
         }
-        node.metrics.lists.increment()
+        context.metrics.lists.increment()
         let timer = PageTimer(node.vitals.threadClock)
         let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
         let small = disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
@@ -103,7 +103,7 @@ extension GroupReplica {
         var routed = parts[0]
         routed.partitioning = .range
         if overlays == nil, try holds(operation, request, [routed], waiter: waiter) { return }
-        node.metrics.lists.increment()
+        context.metrics.lists.increment()
         let timer = PageTimer(node.vitals.threadClock)
         var outcome = try ListMerge(
             engine: store.engine, store: store.id, parts: [routed], request: request,
@@ -122,8 +122,8 @@ extension GroupReplica {
 
     /// As of when the list came: what ends later would have it come again and again.
     private func listTime(for waiter: Waiter) -> ReadTime {
-        let clock = node.versionTime
-        let arrival = clock - min(clock, waiter.age(at: node.now).count)
+        let clock = context.versionTime
+        let arrival = clock - min(clock, waiter.age(at: context.now).count)
         return ReadTime(floor: store.state.floor, clock: arrival)
     }
 
@@ -134,7 +134,7 @@ extension GroupReplica {
     ) {
         let deadline = EventLoop.monotonicNow() + Self.widePatience
         disk.widePages += 1
-        node.surveys.fetch(on: disk.lister) { [clock = node.vitals.threadClock] in
+        context.jobs.fetch(on: disk.lister) { [clock = node.vitals.threadClock] in
             defer { view.release() }
             var timer = PageTimer(clock)
             let result = Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
@@ -169,16 +169,16 @@ extension GroupReplica {
         case .page(let page):
             var writer = ByteWriter()
             page.encode(into: &writer)
-            node.tableLoads.add(
+            node.costs.tableLoads.add(
                 to: parts[0].shard.table, records: page.records.count, sent: writer.count)
-            node.load.addList(
+            node.costs.load.addList(
                 parts, group: group, records: page.records.count, bytes: writer.count,
                 key: { page.records[$0].key })
             let call = timer.finish(sentBytes: writer.count)
             node.costs.charge(call.cpuTime, to: parts, group: group, for: waiter)
-            node.commandCosts.add(call)
+            node.costs.commandCosts.add(call)
             writer.bytes.withUnsafeBytes {
-                node.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
+                node.responder.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
             }
         case .ending(let owned, let routedKey):
             guard core.canPropose else { return answerNotLeader(waiter) }
@@ -196,7 +196,7 @@ extension GroupReplica {
         if !requests.willWrite(hash) {
             try logExpiry(of: routedKey, hash, in: owned)
         }
-        listsToRepeat.append((list, node.unconfirmed.withdraw(waiter)))
+        listsToRepeat.append((list, node.responder.unconfirmed.withdraw(waiter)))
     }
 
     /// Something was applied.
@@ -204,7 +204,7 @@ extension GroupReplica {
         guard !listsToRepeat.isEmpty else { return }
         var lists: [(operation: Bytes, waiter: Waiter)] = []
         swap(&lists, &listsToRepeat)
-        for (operation, waiter) in lists { node.carryOut(operation, waiter) }
+        for (operation, waiter) in lists { node.intake.carryOut(operation, waiter) }
     }
 
     /// Nothing will be.

@@ -18,7 +18,7 @@ extension GroupReplica {
         -> Bool
     {
         let looks = try operation.looks()
-        let (time, end) = (readTime, node.now + NodeServer.engineShare)
+        let (time, end) = (readTime, context.now + TurnShares.engineShare)
         var subjects: [RequestQueue.Subject] = []
         var answers = ByteWriter()
         answers.write(UInt32(looks.count))
@@ -29,7 +29,7 @@ extension GroupReplica {
                 throw ReplicaStore.answersAreTooLarge
             }
             guard node.sessions[waiter]?.isBusy(for: answers.count) != true else { return false }
-            guard node.now <= end else { throw Self.needsLog }
+            guard context.now <= end else { throw Self.needsLog }
             subjects.append(
                 RequestQueue.Subject(
                     keyHash: stableHash(store.key.bytes), presentBytes: answers.count - before,
@@ -44,11 +44,11 @@ extension GroupReplica {
             let owned = try store.locate(look)
             count(look, owned, waiter)
             countResponse(bytes: subject.presentBytes, owned, waiter)
-            node.load.add(
+            node.costs.load.add(
                 bytes: subject.presentBytes, to: owned, group: group, routedKey: store.key.routedKey
             )
         }
-        node.metrics.gets.increment(by: UInt64(looks.count))
+        context.metrics.gets.increment(by: UInt64(looks.count))
         return true
     }
 
@@ -94,7 +94,7 @@ extension GroupReplica {
 
     private func respond(to waiter: Waiter, with answers: ByteWriter) {
         answers.bytes.withUnsafeBytes {
-            node.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+            node.responder.answer(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }
 }

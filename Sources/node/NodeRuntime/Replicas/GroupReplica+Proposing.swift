@@ -21,7 +21,7 @@ extension GroupReplica {
 
     /// Queues a command. Throws if the format version or the queue does not allow it.
     func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
-        let isTaken = try command.encoded(for: group, at: node.level).withUnsafeBytes { bytes in
+        let isTaken = try command.encoded(for: group, at: context.level).withUnsafeBytes { bytes in
             HandoverStep(command) == nil
                 ? requests.write(bytes, keyHash: nil, waiter) : requests.writeAlone(bytes, waiter)
         }
@@ -41,7 +41,7 @@ extension GroupReplica {
     }
 
     func queueIsFull() -> DatabaseError {
-        node.metrics.groupQueueFull.increment()
+        context.metrics.groupQueueFull.increment()
         return DatabaseError(.overloaded, "the write queue of group \(group) is full")
     }
 
@@ -51,7 +51,7 @@ extension GroupReplica {
         guard requests.hasUnlogged || programs.hasWaiting else { return }
         // Each turn gets a timestamp of its own, also while the wall clock is behind. A database is restored to
         // the end of a timestamp, which then includes no later turn.
-        let wallClock = max(node.versionTime, clock.floor.time + 1)
+        let wallClock = max(context.versionTime, clock.floor.time + 1)
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
         guard requests.hasUnlogged else { return }
         guard core.canPropose else {
@@ -60,17 +60,17 @@ extension GroupReplica {
         }
         var payloads: [Bytes] = []
         var writes = 0
-        let now = node.now
+        let now = context.now
         for place in requests.unlogged.indices {
             let count = UInt32(requests.unlogged[place].count)
             if let oldest = requests.unlogged[place].waiters.first, oldest.slot >= 0 {
-                node.metrics.proposeWait.observe(oldest.age(at: now))
+                context.metrics.proposeWait.observe(oldest.age(at: now))
             }
             // An empty one is a mark, which has a sequencer too.
             let base = clock.issue(max(1, count), wallClock: wallClock)
             invariant(base > store.state.floor, "new sequencers are above all applied ones")
             payloads.append(requests.takePayload(of: place, base: base))
-            node.metrics.proposedOperations.increment(by: UInt64(count))
+            context.metrics.proposedOperations.increment(by: UInt64(count))
             writes += Int(count)
         }
         node.costs.charge(
@@ -91,27 +91,27 @@ extension GroupReplica {
 
     /// The batch is applied nowhere.
     func refuse(_ batch: RequestQueue.Batch) {
-        node.metrics.proposalsRefused.increment()
+        context.metrics.proposalsRefused.increment()
         for waiter in batch.waiters + batch.marks { answerNotLeader(waiter) }
         for read in batch.reads { answerNotLeader(read.waiter) }
     }
 
     /// Whether the batch is committed, or will be, is not known here.
     func leaveUnknown(_ batch: RequestQueue.Batch, _ error: DatabaseError) {
-        node.metrics.proposalsUnknown.increment()
-        for waiter in batch.waiters + batch.marks { node.answer(waiter, error: error) }
+        context.metrics.proposalsUnknown.increment()
+        for waiter in batch.waiters + batch.marks { node.responder.answer(waiter, error: error) }
         for read in batch.reads { answerNotLeader(read.waiter) }
     }
 
     func answerNotLeader(_ waiter: Waiter) {
         if isLeader {
-            node.answer(
+            node.responder.answer(
                 waiter,
                 error: DatabaseError(
                     .unavailable,
                     "group \(group) is temporarily unable to accept requests; try again"))
         } else {
-            node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         }
     }
 
@@ -120,7 +120,7 @@ extension GroupReplica {
         for answer in answersForAll.takeAll() { send(answer, []) }
         failLogged(error)
         refusePending()
-        for waiter in node.unconfirmed.refuseAll(of: group) { answerNotLeader(waiter) }
+        for waiter in node.responder.unconfirmed.refuseAll(of: group) { answerNotLeader(waiter) }
     }
 
     /// Gives up on requests that were logged in a leadership which is over: nobody told what became

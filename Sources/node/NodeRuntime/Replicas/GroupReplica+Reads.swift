@@ -20,7 +20,7 @@ extension GroupReplica {
     }
 
     /// By which deadlines are judged now.
-    var readTime: ReadTime { ReadTime(floor: store.state.floor, clock: node.versionTime) }
+    var readTime: ReadTime { ReadTime(floor: store.state.floor, clock: context.versionTime) }
 
     /// Answers a get or look now or, if `isOrdered`, gives it its place between the writes of its key that are under way. False:
     /// it has to come again. Precondition: `store.key` holds its key.
@@ -41,7 +41,7 @@ extension GroupReplica {
                 return .comesAgain
             }
             countResponse(bytes: presentBytes, owned, waiter)
-            node.load.add(
+            node.costs.load.add(
                 bytes: presentBytes, to: owned, group: group, routedKey: store.key.routedKey)
             let place: RequestQueue.ReadPlace =
                 !isOrdered || requests.isEmpty
@@ -106,23 +106,25 @@ extension GroupReplica {
             if isDamaged {
                 answerNotLeader(read.waiter)
             } else {
-                node.answer(read.waiter, error: error)
+                node.responder.answer(read.waiter, error: error)
             }
             if isDamaged || error.code == .storageFailed { throw error }
         }
     }
 
     func answer(_ operation: ClientOperation, _ waiter: Waiter, _ found: ReadAnswer) {
-        node.metrics.gets.increment()
+        context.metrics.gets.increment()
         if operation.flags.contains(.watches), found.isMissing {
-            return node.answer(waiter, flags: [], sequencer: absenceToken(for: operation))
+            return node.responder.answer(waiter, flags: [], sequencer: absenceToken(for: operation))
         }
-        found.tell(operation) { node.answer(waiter, flags: $0, sequencer: $1, payload: $2) }
+        found.tell(operation) {
+            node.responder.answer(waiter, flags: $0, sequencer: $1, payload: $2)
+        }
     }
 
     private func absenceToken(for look: ClientOperation) -> Sequencer {
         // If the shard has changed, no token is valid for the key.
         let key = (try? store.locate(look)).map { _ in stableHash(store.key.bytes) } ?? 0
-        return store.absenceWatches.token(for: key, nonce: node.random.next())
+        return store.absenceWatches.token(for: key, nonce: context.random.next())
     }
 }

@@ -17,7 +17,7 @@ extension GroupReplica {
     /// connection or for a majority, and the operation has to come again.
     func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isLed else {
-            node.answer(
+            node.responder.answer(
                 waiter,
                 error: DatabaseError(
                     .refused,
@@ -34,7 +34,7 @@ extension GroupReplica {
             return true
         }
         if let number = operation.number, !number.isFor(core.term) {
-            node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
             return true
         }
         return takeInOrder(operation, waiter)
@@ -42,7 +42,7 @@ extension GroupReplica {
 
     private func takeProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         if !isLeader || !(operation.number?.isFor(core.term) ?? true) {
-            node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         } else {
             // A program is counted when it runs, which is after its frame was timed.
             if let owned = store.state.shards[operation.shard] {
@@ -58,7 +58,7 @@ extension GroupReplica {
     /// For any thread, while the loop changes nothing.
     func readAdmission(at now: Instant) -> ReadAdmission {
         let role: ReadAdmission.Role =
-            if !isLed || isFailed || node.refusesRequests {
+            if !isLed || isFailed || context.refusesRequests {
                 .unavailable
             } else if core.canServeReads(at: now) {
                 .leaseholder(canPropose: core.canPropose)
@@ -72,11 +72,11 @@ extension GroupReplica {
 
     private func admitRead(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         // The core must see the lease as the decision did.
-        let now = node.now
+        let now = context.now
         let decision = readAdmission(at: now).decide(
             operation, key: store.key, locate: { try? store.locate(operation) },
             hasPendingWrite: requests.isWritten(store.key),
-            hasUnconfirmedRead: node.unconfirmed.hasRead(ofKey: operation.key))
+            hasUnconfirmedRead: node.responder.unconfirmed.hasRead(ofKey: operation.key))
         switch decision {
         case .notLeader: answerNotLeader(waiter)
         case .stale: return takeStale(operation, waiter)
@@ -89,12 +89,13 @@ extension GroupReplica {
             }
         case .ordered(let isLeased):
             var waiter = waiter
-            if let event = node.unconfirmed.ask(
+            if let event = node.responder.unconfirmed.ask(
                 group, key: operation.key, isLeased: isLeased, &waiter)
             {
-                guard core.hasRoomForRead, node.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
+                guard core.hasRoomForRead,
+                    node.responder.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
                 else {
-                    node.unconfirmed.withdraw(waiter)
+                    node.responder.unconfirmed.withdraw(waiter)
                     return false
                 }
                 step(event, at: now)
@@ -116,7 +117,7 @@ extension GroupReplica {
                 default: try takeSingle(operation, waiter)
                 }
             guard isTaken else {
-                node.unconfirmed.withdraw(waiter)
+                node.responder.unconfirmed.withdraw(waiter)
                 return false
             }
         } catch {
@@ -129,7 +130,7 @@ extension GroupReplica {
     /// do to the disk, and what has waited for a former owner was admitted before.
     private func isTooMuch(_ operation: ClientOperation) -> Bool {
         !requests.isEmpty && !operation.flags.contains(.previousImported)
-            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
+            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
     }
 
     private func takeSingle(
@@ -168,7 +169,7 @@ extension GroupReplica {
     }
 
     func refuse(_ waiter: Waiter, _ error: DatabaseError) {
-        node.answer(waiter, error: error)
+        node.responder.answer(waiter, error: error)
         if error.fault != nil { disk.report(error) }
     }
 }

@@ -16,7 +16,7 @@ extension GroupReplica {
         do throws(DatabaseError) {
             let ageMax = try operation.ageMax()
             guard operation.code == .get, !isInstallingSnapshot,
-                let age = core.mandate.stateAge(at: node.now), age <= ageMax
+                let age = core.mandate.stateAge(at: context.now), age <= ageMax
             else {
                 answerNotLeader(waiter)
                 return true
@@ -30,11 +30,11 @@ extension GroupReplica {
 
     private func mayAwaitConversion(_ owned: OwnedShard) throws(DatabaseError) -> Bool {
         let shard = owned.shard
-        guard !core.canServeReads(at: node.now),
+        guard !core.canServeReads(at: context.now),
             conversions.mayInclude(
                 shard.id, range: shard.range,
-                isConvertedHash: node.cluster.map.tables[shard.table]?.isConvertedHash,
-                level: node.level)
+                isConvertedHash: context.cluster.map.tables[shard.table]?.isConvertedHash,
+                level: context.level)
         else { return false }
         var hasRecord = false
         let range = StorageLayout.range(store.id, shard.table, .all)
@@ -76,11 +76,11 @@ extension GroupReplica {
             if let value { payload.writeRaw(value) }
             countResponse(bytes: value?.count ?? 0, owned, waiter)
             if isLeader, let value {
-                node.load.add(
+                node.costs.load.add(
                     bytes: value.count, to: owned, group: group, routedKey: store.key.routedKey)
             }
             payload.bytes.withUnsafeBytes {
-                node.answer(
+                node.responder.answer(
                     waiter, flags: found == nil ? .aged : [.aged, .found],
                     sequencer: found?.sequencer ?? .zero, payload: $0)
             }
@@ -88,12 +88,12 @@ extension GroupReplica {
         }
         guard let isTaken = outcome else { throw stopDamaged() }
         guard isTaken else { return false }
-        node.metrics.gets.increment()
+        context.metrics.gets.increment()
         if isLeader {
             // It has less time for others, whatever it is asked for.
             count(operation, owned, waiter)
         } else {
-            node.tableLoads.add(
+            node.costs.tableLoads.add(
                 to: owned.shard.table, operations: 1, records: 1, received: operation.key.count)
             node.costs.addToBatch(costRequest(owned, waiter), bytes: operation.key.count)
         }

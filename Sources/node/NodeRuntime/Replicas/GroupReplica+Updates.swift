@@ -26,11 +26,11 @@ extension GroupReplica {
         guard transaction.result == nil else {
             throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
         }
-        node.transactionalTables.noteTables(of: transaction, now: node.now) {
+        node.costs.transactionalTables.noteTables(of: transaction, now: context.now) {
             store.state.shards[$0]?.shard.table
         }
         // Records that there is no time to look up count as the worst that they can be.
-        let end = node.now + NodeServer.engineShare
+        let end = context.now + TurnShares.engineShare
         if try holds(operation, transaction, waiter, lookingUntil: end) { return true }
         guard let program = transaction.program else {
             return try log(operation, transaction, waiter, lookingUntil: end)
@@ -47,7 +47,7 @@ extension GroupReplica {
         var subjects: [RequestQueue.Subject] = []
         for operation in transaction.operations {
             _ = try store.locate(operation)
-            subjects.append(try subject(operation, looks: node.now <= end))
+            subjects.append(try subject(operation, looks: context.now <= end))
         }
         let updates = subjects.reduce(0) { $0 + $1.demand.updateCount }
         guard updates <= Limits.commandFieldsMax else {
@@ -91,11 +91,11 @@ extension GroupReplica {
     /// Log entries with such operations are unknown to the first release. Whoever sends one knows of the level already,
     /// and this node does in a moment.
     private func checkLevel() throws(DatabaseError) {
-        guard node.level < .loggedUpdates else { return }
+        guard context.level < .loggedUpdates else { return }
         throw DatabaseError(
             .unavailable,
             "this feature requires cluster format version 2, but the cluster is at"
-                + " \(node.level.rawValue): see kvctl upgrade status"
+                + " \(context.level.rawValue): see kvctl upgrade status"
         )
     }
 
@@ -166,6 +166,6 @@ extension GroupReplica {
         try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
             try enqueue(bytes, keyHash: hash, waiter: .noOne, recordBytes: 2 * recordBytes)
         }
-        node.metrics.expiredRecords.increment()
+        context.metrics.expiredRecords.increment()
     }
 }

@@ -1,6 +1,5 @@
 // One replica as the node runs it: the replication core, its store and the requests that wait.
 
-import BackupCore
 import EventLoop
 import KVBase
 import Metrics
@@ -15,7 +14,7 @@ import WireProtocol
 /// Order of a turn: requests collect in `requests`; `propose` gives the writes to the core as entries;
 /// committed entries collect in `backlog`; `applyCommitted` writes them to the engine in one batch
 /// and answers the waiters.
-final class GroupReplica {
+final class GroupReplica: HostedReplica {
     /// Before then `tick` has nothing to do. First, beside the reference count: to pass a replica over takes one line
     /// of the processor's cache.
     @exclusivity(unchecked) private(set) var restsUntil = Instant.origin {
@@ -26,6 +25,7 @@ final class GroupReplica {
     let disk: Disk
     /// Which lives as long as the process. Not `unowned`: that is counted at each use.
     let node: NodeServer
+    let context: NodeContext
     let store: ReplicaStore
     var core: Replica
     var effects = Effects()
@@ -62,24 +62,38 @@ final class GroupReplica {
     var isFailed: Bool { if case .some = failure { true } else { false } }
     /// The highest sequencer that applied entries were logged with; `.zero` after a start and a snapshot, until there is one.
     var mark = Sequencer.zero
-    var markPace = WatermarkSchedule()
+
     /// What leaders have said to be committed since then.
     private(set) var committedElsewhere = LogIndex.none
     /// The last term in which routers were told that this replica leads.
     private var announcedTerm = Term.none
     /// Nodes of replicas that spoke to this one and may not be in its membership yet.
     @exclusivity(unchecked) private var knownNodes: [Member] = []
-    var snapshotSenders: [ReplicaID: SnapshotSender] = [:]
-    var snapshotReceiver: SnapshotReceiver? { didSet { restsUntil = .origin } }
+    /// These two stay nil unless the cluster is at format version 5 or below.
+    var pushedSnapshots: PushedSnapshots?
+    var chunkedCopy: ChunkedCopy?
     /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
     var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
     var conversions = PendingConversions()
     /// Shards that this leader is taking over from other groups.
     @exclusivity(unchecked) var copies: ShardCopies
-    private(set) lazy var shardTransfers = ShardTransfers(self)
+    let importProgress: ImportProgress
+    private(set) lazy var shardTransfers: ShardTransfers = ShardTransfers(
+        self,
+        ImportServices(
+            context: context, replicas: node.replicas, transfers: node.transfers,
+            restores: node.restores, snapshots: fills, progress: importProgress,
+            importsOnDisk: { [unowned self] in sameDisk.reduce(0) { $0 + $1.shardTransfers.count } }
+        ))
     private(set) lazy var programs = ProgramQueue(self)
-    private(set) lazy var fills = ReplicaFills(self)
-    private(set) lazy var handovers = Handovers(self)
+    private(set) lazy var fills: ReplicaFills = ReplicaFills(
+        self, context, transfers: node.transfers, sizes: node.maintenance.sizes,
+        otherClaims: { [unowned self] in
+            sameDisk.filter { $0 !== self }.map(\.fills.space.claimedBytes)
+        })
+    private(set) lazy var handovers: Handovers = Handovers(self, context, snapshots: fills) {
+        [replicas = node.replicas] in replicas[$0]?.handovers
+    }
     /// Requests of routers that were taken in here, ever since this object began.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
@@ -96,22 +110,24 @@ final class GroupReplica {
         now: Instant
     ) {
         self.node = node
+        context = node.context
+        importProgress = ImportProgress(node.context)
         self.disk = disk
         self.store = store
         group = store.group
         id = store.replica
         copies = ShardCopies()
         settledWrites = SettledWrites(isWhole: store.state.applied == LogPosition())
-        clock = SequencerClock(node: node.cluster.node)
+        clock = SequencerClock(node: node.context.cluster.node)
         clock.observe(store.state.floor)
         core = Replica(
-            group: group, id: id, tuning: node.limits.tuning, restored: restored, seed: seed,
+            group: group, id: id, tuning: node.context.limits.tuning, restored: restored,
+            seed: seed,
             now: now)
     }
 
     var isLeader: Bool { core.role == .leader }
-    /// Else it is alone in a group of its own, for quorum shards (`RangeStore`), and leads that.
-    var isLed: Bool { store.ranges == nil }
+    private var sameDisk: [GroupReplica] { node.replicas.elements.filter { $0.disk === disk } }
 
     /// Its log is up to date, but it needs a snapshot nevertheless.
     var needsResync: Bool { store.isSuspect || handovers.isStranded }
@@ -139,19 +155,19 @@ final class GroupReplica {
     ) {
         let (node, costs, request) = (node, node.costs, costRequest(owned, waiter))
         if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
-        node.tableLoads.add(
+        node.costs.tableLoads.add(
             to: owned.shard.table, operations: 1, records: 1, received: bytes,
             nodeTime: costs.count(NodeTime(isWrite: isWrite, bytes: bytes), isQuorum: !isLed))
         costs.addToBatch(request, bytes: bytes)
         if isWrite, costs.isMeasuring, isLed { unchargedWrites.add(request, bytes: bytes) }
-        node.load.count(
+        node.costs.load.count(
             owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
 
     func count(_ reads: ReadTally) {
         for run in reads.runs {
             admittedReads += UInt64(run.count)
-            node.tableLoads.add(
+            node.costs.tableLoads.add(
                 to: run.table, operations: UInt64(run.count), records: run.count,
                 received: run.receivedBytes, sent: run.sentBytes,
                 nodeTime: node.costs.count(
@@ -159,7 +175,7 @@ final class GroupReplica {
                         reads: UInt64(run.count),
                         bytesRead: UInt64(run.receivedBytes + run.sentBytes))))
         }
-        node.load.count(reads, group: group)
+        node.costs.load.count(reads, group: group)
     }
 
     /// Counts one page of a list.
@@ -167,17 +183,17 @@ final class GroupReplica {
         admittedReads += 1
         if let first = parts.first {
             let time = node.costs.count(NodeTime(isWrite: false, bytes: 0), isQuorum: !isLed)
-            node.tableLoads.add(to: first.shard.table, operations: 1, nodeTime: time)
+            node.costs.tableLoads.add(to: first.shard.table, operations: 1, nodeTime: time)
             node.costs.addToBatch(costRequest(first, waiter), bytes: 0)
         }
-        node.load.countList(parts, group: group, from: from)
+        node.costs.load.countList(parts, group: group, from: from)
     }
 
     /// Counts the size of a response for its table, and for its share of the batch.
     func countResponse(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
         let (node, costs) = (node, node.costs)
         let time = costs.count(NodeTime(bytesRead: UInt64(bytes)))
-        node.tableLoads.add(to: owned.shard.table, sent: bytes, nodeTime: time)
+        node.costs.tableLoads.add(to: owned.shard.table, sent: bytes, nodeTime: time)
         costs.addToBatch(costRequest(owned, waiter), operations: 0, bytes: bytes)
     }
 
@@ -187,9 +203,16 @@ final class GroupReplica {
 
     // MARK: Events
 
-    func step(_ event: Event, at now: Instant? = nil) {
+    /// The node has added the replica to its registry.
+    func didRegister() { node.expectWork(at: restsUntil) }
+
+    func wake() { restsUntil = .origin }
+
+    func step(_ event: Event) { step(event, at: context.now) }
+
+    func step(_ event: Event, at now: Instant) {
         guard !isFailed else { return }
-        core.step(event, now: now ?? node.now, into: &effects)
+        core.step(event, now: now, into: &effects)
         node.observer?.didStep(self)
         performEffects()
         if !answersForAll.isEmpty { answerForAll() }
@@ -201,7 +224,7 @@ final class GroupReplica {
         if backlog.isDue { markDirty() }
         if orphansUntil <= now, !isFetching { failOrphans() }
         if isLeader { tickCopies(now) }
-        resumeSnapshot()
+        pushedSnapshots?.resume()
         restsUntil = nextWork
     }
 
@@ -209,8 +232,8 @@ final class GroupReplica {
     private var nextWork: Instant {
         guard !isFailed else { return .distantFuture }
         let isBusy =
-            !backlog.entries.isEmpty || snapshotReceiver != nil
-            || isLeader && !(store.imports.isEmpty && copies.isIdle)
+            !backlog.entries.isEmpty || pushedSnapshots?.store != nil
+            || isLeader && !(store.imports.isEmpty && copies.isIdle && chunkedCopy?.isIdle != false)
         return isBusy ? .origin : min(core.deadline, orphansUntil)
     }
 
@@ -235,12 +258,20 @@ final class GroupReplica {
             committedElsewhere = max(committedElsewhere, commit)
         }
         guard !isUnwanted(message) else { return }
-        guard let message = shardTransfers.admit(message, from: from) else { return }
+        guard let message = admit(message, from: from) else { return }
         step(.message(from: from, message))
         // It proves how old the state is, for stale reads, once that is applied.
         if case .heartbeat = message, backlog.isDue { markDirty() }
         // A replacement waits for the follower's new position.
-        if case .snapshotInstalled = message { node.controllers.reportSoon() }
+        if case .snapshotInstalled = message { context.reportSoon() }
+    }
+
+    /// Returns the part of a message that the core may see now.
+    private func admit(_ message: Message, from leader: ReplicaID) -> Message? {
+        guard case .append(let term, _, _, _) = message else { return message }
+        // An accepted append would make the leader end the snapshot.
+        if needsResync, fills.orderedIn == term { return nil }
+        return shardTransfers.admit(message, from: leader, term: core.term, last: core.lastPosition)
     }
 
     /// Whether an append is as good as lost, because too much waits for the engine, or its records would take the room
@@ -250,24 +281,24 @@ final class GroupReplica {
     /// gets no answer to that for a while.
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, let commit) = message else { return false }
-        let isBehind = backlog.byteCount > node.limits.backlogBytesMax
+        let isBehind = backlog.byteCount > context.limits.backlogBytesMax
         let lacksRoom =
             disk.isSpent
             && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))
         guard isBehind || lacksRoom else { return false }
-        if node.now < silentUntil { return true }
+        if context.now < silentUntil { return true }
         // A new leader's first entry and changes of members are always welcome.
         guard entries.contains(where: { isBehind ? $0.kind == .command : $0.addsRecords })
         else { return false }
-        silentUntil = node.now + .seconds(disk.isSpent ? 10 : 1)
+        silentUntil = context.now + .seconds(disk.isSpent ? 10 : 1)
         return true
     }
 
     /// The controller has dropped a table, or is dropping it, and this replica has yet to apply that.
     var holdsDroppedTable: Bool {
-        guard node.cluster.map.revision != .none, !isFailed else { return false }
+        guard context.cluster.map.revision != .none, !isFailed else { return false }
         return store.state.shards.elements.contains {
-            node.cluster.map.tables[$0.shard.table]?.state ?? .dropping == .dropping
+            context.cluster.map.tables[$0.shard.table]?.state ?? .dropping == .dropping
         }
     }
 
@@ -303,8 +334,8 @@ final class GroupReplica {
         backlog.removeAll()
         refuseLists()
         abandonCopies()
-        snapshotSenders.removeAll()
-        snapshotReceiver = nil
+        pushedSnapshots?.end()
+        wake()
         fills.end()
     }
 
@@ -319,10 +350,12 @@ final class GroupReplica {
             ))
     }
 
-    func party(_ kind: TransferKind) -> any TransferParty {
+    /// Nil once the replica has ended.
+    func party(_ kind: TransferKind) -> (any TransferParty)? {
+        guard !isFailed else { return nil }
         switch kind {
-        case .shard: shardTransfers
-        case .replica: fills
+        case .shard: return shardTransfers
+        case .replica: return fills
         }
     }
 
@@ -336,11 +369,11 @@ final class GroupReplica {
         for persist in effects.persists { disk.stage(self, persist) }
         for (to, message) in effects.messages {
             if let target = nodeOf(to) {
-                node.peers.send(message, group: group, from: id, to: to, node: target)
+                context.peers.send(message, group: group, from: id, to: to, node: target)
             }
         }
         if !effects.committed.isEmpty {
-            backlog.append(effects.committed, at: node.now)
+            backlog.append(effects.committed, at: context.now)
             if isAwaited || backlog.byteCount >= Self.followerBatchBytes {
                 markDirty()
             }
@@ -348,7 +381,7 @@ final class GroupReplica {
         if let proposed = effects.proposed {
             precondition(proposed.count == requests.unlogged.count)
             requests.didLog(
-                from: LogPosition(index: proposed.first, term: proposed.term), at: node.now)
+                from: LogPosition(index: proposed.first, term: proposed.term), at: context.now)
         }
         guard effects.hasOutcomes else { return effects.removeAll() }
         if !effects.spills.isEmpty { disk.spills.perform(effects.spills, of: self) }
@@ -357,19 +390,21 @@ final class GroupReplica {
         let refused = effects.readsRefused
         let snapshots = effects.snapshotsNeeded
         let roleChanged = effects.roleChanged
-        for reason in effects.leadershipChanges { node.metrics.countLeaderChange(reason) }
+        for reason in effects.leadershipChanges { context.metrics.countLeaderChange(reason) }
         let membershipOutcomes = effects.membershipOutcomes
         effects.removeAll()
 
         if refusedProposals { refusePending() }
-        for (token, _) in ready { node.majorityConfirmed(UInt32(truncatingIfNeeded: token)) }
+        for (token, _) in ready {
+            node.responder.majorityConfirmed(UInt32(truncatingIfNeeded: token))
+        }
         for (token, _) in refused {
-            let waiter = node.unconfirmed.refuse(UInt32(truncatingIfNeeded: token))
+            let waiter = node.responder.unconfirmed.refuse(UInt32(truncatingIfNeeded: token))
             if let waiter { answerNotLeader(waiter) }
         }
         for (token, error) in membershipOutcomes {
             guard let waiter = membershipWaiters.removeValue(forKey: token) else { continue }
-            node.finishCommand(waiter, error: error)
+            node.controllers.finish(waiter, error: error)
         }
         for replica in snapshots { startSnapshot(to: replica) }
         if roleChanged { didChangeRole() }
@@ -378,16 +413,15 @@ final class GroupReplica {
     private func didChangeRole() {
         if !isLeader {
             refusePending()
-            if requests.hasLogged { orphansUntil = node.now + Self.orphansKept }
+            if requests.hasLogged { orphansUntil = context.now + Self.orphansKept }
             refuseLists()
             abandonCopies()
-            for (_, sender) in snapshotSenders.sortedByKey { sender.cancel() }
-            snapshotSenders.removeAll()
+            pushedSnapshots?.cancelSenders()
         } else {
             orphansUntil = .distantFuture
             clock.observe(store.state.floor)
         }
-        node.controllers.reportSoon()
+        context.reportSoon()
     }
 
     /// Tells routers and controllers once per term that this replica leads and serves.
@@ -403,7 +437,4 @@ final class GroupReplica {
         node.dirty.append(self)
     }
 
-    // MARK: Proposing
-
-    var leaderNode: NodeID { nodeOf(core.leader) ?? .none }
 }

@@ -39,8 +39,7 @@ final class ReplicaStore {
     private(set) var stateBytes: Int
     /// Of a replica that follows no leader.
     let ranges: RangeStore?
-    /// They hear of every batch. Each takes itself out before it ends.
-    var readers: [Unmanaged<SnapshotReader>] = []
+    var readers = SnapshotReaders()
     /// While another replica is being filled.
     @exclusivity(unchecked) var journal: ChangeJournal?
     /// `install` has switched to another store, which is not durable yet.
@@ -154,7 +153,7 @@ final class ReplicaStore {
         }
         ranges?.didCommit()
         sizes.note(changes)
-        for reader in readers { reader.takeUnretainedValue().note(changes) }
+        readers.didCommit(changes)
         contents = next
         guard changes.changedState else { return }
         imports = next.state.imports
@@ -176,18 +175,6 @@ final class ReplicaStore {
         if ranges != nil { changes.batch.put(StorageLayout.rangesKey(id), []) }
         enterCatalog(after: LogPosition())
         try commit()
-    }
-
-    /// Writes to a store that no replica has yet, `id`, and empties it before the first piece: a
-    /// receiver that died with an earlier process may have left records.
-    func fill(_ id: StoreID, with piece: SnapshotPiece, isFirst: Bool) throws(DatabaseError) {
-        var batch = EngineBatch()
-        let all = StorageLayout.range(id)
-        if isFirst { batch.delete(all) }
-        for range in piece.cleared { batch.delete(range.keys(in: id)) }
-        for key in piece.deleted { batch.delete(all.start + key) }
-        for record in piece.records { batch.put(all.start + record.key, record.value) }
-        try engine.apply(batch)
     }
 
     /// A snapshot that lies whole in its store replaces everything, except for the records of `frozen`.

@@ -1,4 +1,4 @@
-// How a snapshot starts, ends and is installed, whether it is pulled (`ReplicaFills`) or pushed (`SnapshotSender`).
+// How a snapshot starts, ends and is installed, whether it is pulled (`ReplicaFills`) or pushed (`PushedSnapshots`).
 
 import KVBase
 import Metrics
@@ -7,20 +7,42 @@ import ReplicationCore
 import ShardCore
 import SystemdSupport
 
-extension GroupReplica {
+/// What a leader does when it starts or ends a snapshot.
+protocol SnapshotSending: HostedReplica {
+    func logSnapshotStart(to target: ReplicaID, at index: LogIndex)
+    func snapshotEnded(
+        to target: ReplicaID, at position: LogPosition, bytes: UInt64, failure: String?)
+}
+
+/// What a follower does with the store into which it has received a snapshot.
+protocol SnapshotReceiving: HostedReplica {
+    var needsResync: Bool { get }
+    var pushedSnapshots: PushedSnapshots? { get }
+    func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool
+    func canInstallSnapshot(at position: LogPosition) -> Bool
+    func installSnapshot(
+        _ contents: StoreContents, from leader: ReplicaID, then completion: @escaping () -> Void)
+        throws(DatabaseError)
+    func discardSnapshot(in id: StoreID)
+    func dropRecords(
+        of membership: Membership, in id: StoreID, then completion: @escaping () -> Void)
+        throws(DatabaseError)
+}
+
+extension GroupReplica: SnapshotSending, SnapshotReceiving {
     // MARK: Leader
 
     func startSnapshot(to target: ReplicaID) {
-        guard snapshotSenders[target] == nil else { return }
-        if node.level >= .bulkTransfers {
+        guard pushedSnapshots?.progressBytes(of: target) == nil else { return }
+        if context.level >= .bulkTransfers {
             fills.start(for: target)
         } else {
-            pushSnapshot(to: target)
+            makePushedSnapshots().start(to: target)
         }
     }
 
     func logSnapshotStart(to target: ReplicaID, at index: LogIndex) {
-        node.log.notice(
+        context.log.notice(
             "sending a snapshot",
             [LogField("group", group), LogField("to", target), LogField("index", index)])
     }
@@ -29,33 +51,31 @@ extension GroupReplica {
         to target: ReplicaID, at position: LogPosition, bytes: UInt64, failure: String?
     ) {
         let succeeded = failure == nil
-        (succeeded ? node.metrics.snapshotsSent : node.metrics.snapshotsNotSent).increment()
-        node.log.notice(
+        (succeeded ? context.metrics.snapshotsSent : context.metrics.snapshotsNotSent).increment()
+        context.log.notice(
             succeeded
                 ? "snapshot received by the follower" : "snapshot transfer to the follower failed",
             [LogField("group", group), LogField("to", target), LogField("bytes", bytes)]
                 + (failure.map { [LogField("reason", $0)] } ?? []), event: .snapshotSent)
         step(.snapshotSent(to: target, position: position, succeeded: succeeded))
-        node.controllers.reportSoon()
+        context.reportSoon()
     }
 
     // MARK: Follower
-
-    /// The engine is being made durable with a new store: nothing may be applied or served.
-    var isInstallingSnapshot: Bool { store.isSwitching }
 
     /// Not if the log reaches beyond the snapshot: those entries would stay, and may rely on slices in the old store.
     func canInstallSnapshot(at position: LogPosition) -> Bool {
         let last = core.lastPosition
         if needsResync, position == last { return true }
         let keepsEntries = last.index > position.index && last.term >= position.term
-        return core.needsSnapshot(at: position) && !(keepsEntries && node.level >= .bulkTransfers)
+        return core.needsSnapshot(at: position)
+            && !(keepsEntries && context.level >= .bulkTransfers)
     }
 
     /// Precondition: the store was never installed, and no progress file names it.
     func discardSnapshot(in id: StoreID) {
         store.discard(id)
-        node.garbage.add(self)
+        node.maintenance.garbage.add(self)
         disk.reclaim(StorageLayout.range(id), of: store.engineKind, isAbandoned: true)
     }
 
@@ -70,8 +90,8 @@ extension GroupReplica {
             completion()
             // In case the log brought the core this far meanwhile, so that it ignored the snapshot.
             step(.applied(store.state.applied.index))
-            node.metrics.snapshotsReceived.increment()
-            node.log.notice(
+            context.metrics.snapshotsReceived.increment()
+            context.log.notice(
                 "snapshot installed",
                 [LogField("group", group), LogField("index", position.index)],
                 event: .snapshotInstalled)
@@ -79,16 +99,24 @@ extension GroupReplica {
         }
     }
 
+    /// Switches to the empty store `id`, makes it durable, calls `completion`, then tells the core.
+    func dropRecords(
+        of membership: Membership, in id: StoreID, then completion: @escaping () -> Void
+    ) throws(DatabaseError) {
+        let empty = StoreContents(id: id, state: GroupState(membership: membership))
+        try switchStore(to: empty) { [unowned self] in
+            completion()
+            backlog.removeAll()
+            step(.recordsDropped(membership))
+        }
+    }
+
     /// `completion` runs once the switch is durable, unless the replica has ended.
-    func switchStore(
+    private func switchStore(
         to contents: StoreContents, then completion: @escaping () -> Void
     ) throws(DatabaseError) {
         // It may have been elected meanwhile: what it sends is of the store that goes.
-        for (_, sender) in snapshotSenders.sortedByKey {
-            snapshotEnded(
-                sender,
-                failure: "cannot send a snapshot: this replica is itself installing a snapshot")
-        }
+        pushedSnapshots?.willSwitchStore()
         fills.willSwitchStore()
         shardTransfers.reset()
         try store.install(contents, keeping: try handovers.frozenShard(alsoIn: contents.state))
@@ -100,7 +128,7 @@ extension GroupReplica {
             guard let self, !isFailed else { return }
             store.isSwitching = false
             completion()
-            node.garbage.add(self)
+            node.maintenance.garbage.add(self)
         }
     }
 }

@@ -6,7 +6,7 @@ import NodeCore
 import ShardCore
 import ValueCore
 
-/// Owned by the loop. It uses what the size scans of led shards have found, so writes pay nothing for it.
+/// Ranks large keys and growing tables. It uses what the size scans of led shards have found, so writes pay nothing for it.
 final class KeySizeReporter {
     private struct ShardVersion: Hashable {
         let shard: ShardID
@@ -14,32 +14,40 @@ final class KeySizeReporter {
         let epoch: Epoch
     }
 
-    private typealias LedShard = (replica: GroupReplica, owned: OwnedShard, database: DatabaseID)
+    private typealias LedShard = (
+        replica: any HostedReplica, owned: OwnedShard, database: DatabaseID
+    )
 
     private static let refreshInterval = Nanoseconds.seconds(5)
     /// How long one refresh may look up the keys of collections.
     private static let lookupTimeMax = Nanoseconds.milliseconds(3)
     private static let tablesMax = 1_000
 
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    private let sizes: ShardSurvey
     private var ranking = KeyRanking()
     private var shardSizes = SizeHistory<ShardVersion>()
     private var refreshedAt = Instant.origin
     private(set) var report = KeySizeReport()
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext, replicas: any ReplicaLookup, sizes: ShardSurvey) {
+        self.context = context
+        self.replicas = replicas
+        self.sizes = sizes
+    }
 
-    /// Call after `surveyShards`, which makes each `StoreSizes` track its current shards.
+    /// Call after `ShardSurvey.tick`, which makes each `StoreSizes` track its current shards.
     func step() {
-        guard node.now - refreshedAt >= Self.refreshInterval else { return }
-        refreshedAt = node.now
+        guard context.now - refreshedAt >= Self.refreshInterval else { return }
+        refreshedAt = context.now
         var values = LargeValues(countMax: KeyRanking.valuesMax)
         var ofDatabases: [ShardID: LedShard] = [:]
         var ofTables: [Shard] = []
-        for replica in node.replicas.elements
+        for replica in replicas.all
         where replica.isLeader && !replica.isFailed && !replica.isInstallingSnapshot {
             for owned in replica.store.sizes.largeShards {
-                guard let database = node.cluster.map.tables[owned.shard.table]?.database else {
+                guard let database = context.cluster.map.tables[owned.shard.table]?.database else {
                     ofTables.append(owned.shard)
                     continue
                 }
@@ -48,9 +56,9 @@ final class KeySizeReporter {
                     of: owned.shard, in: replica.store.id, to: &values)
             }
         }
-        let end = node.now + Self.lookupTimeMax
+        let end = context.now + Self.lookupTimeMax
         let lines = ranking.update(values, now: refreshedAt) { value in
-            node.now > end ? .skipped : Self.lookUp(value, in: ofDatabases[value.shard]!)
+            context.now > end ? .skipped : Self.lookUp(value, in: ofDatabases[value.shard]!)
         }
         report = KeySizeReport(
             keys: lines.map { (ofDatabases[$0.value.shard]!.database, $0) },
@@ -77,7 +85,7 @@ final class KeySizeReporter {
     /// The tables whose size changes fastest come first.
     private func growth(of shards: [Shard]) -> [(table: TableID, growth: Int)] {
         let counted = shards.compactMap { shard -> (shard: Shard, bytes: Int)? in
-            guard let size = node.survey.reports[shard.id], size.epoch == shard.epoch else {
+            guard let size = sizes.reports[shard.id], size.epoch == shard.epoch else {
                 return nil
             }
             return (shard, Int(clamping: size.bytes))

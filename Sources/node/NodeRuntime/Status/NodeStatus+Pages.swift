@@ -86,7 +86,7 @@ extension GroupReplica {
     private var service: NodeStatus.Service {
         guard !isFailed else { return .unknown }
         guard isLed else { return .owners }
-        if isLeader { return core.canPropose ? .leader(node.cluster.node) : .nobody }
-        return node.peers.isOpen(leaderNode) ? .leader(leaderNode) : .nobody
+        if isLeader { return core.canPropose ? .leader(context.cluster.node) : .nobody }
+        return context.peers.isOpen(leaderNode) ? .leader(leaderNode) : .nobody
     }
 }

@@ -447,14 +447,14 @@ final class NodeStatus: Sendable {
 extension NodeServer {
     func publishStatus() {
         var snapshot = NodeStatus.Snapshot()
-        snapshot.isAdmitted = cluster.node != .none
+        snapshot.isAdmitted = context.cluster.node != .none
         snapshot.refusal = controllers.refusal
         if keyring.isReady {
             snapshot.renewalProblem = keyring.problem
         } else {
             snapshot.admissionProblem = keyring.problem ?? "contacting a controller"
         }
-        snapshot.isSpare = cluster.map.nodes[cluster.node]?.isSpare ?? false
+        snapshot.isSpare = context.cluster.map.nodes[context.cluster.node]?.isSpare ?? false
         snapshot.time = EventLoop.runningNow()
         snapshot.replicas.reserveCapacity(replicas.elements.count)
         for replica in replicas.elements {
@@ -497,30 +497,31 @@ extension NodeServer {
                 engines: disk.engineFigures, scrub: disk.scrub)
         }
         snapshot.lostDisks = lostDisks.map(\.path)
-        snapshot.peers = peers.pictures
+        snapshot.peers = context.peers.pictures
         snapshot.controllersConnected = controllers.connectedCount
         snapshot.controllers = controllers.pictures
-        (snapshot.node, snapshot.nodes) = (cluster.node, cluster.nodes)
+        (snapshot.node, snapshot.nodes) = (context.cluster.node, context.cluster.nodes)
         snapshot.routers = sessions.count
         snapshot.readCounts = LSMReadCounts.ofThisThread()
         for disk in disks { disk.addReads(to: &snapshot.readCounts) }
-        let failures = transport.checksumFailures
+        let failures = context.transport.checksumFailures
         metrics.networkChecksumFailures.increment(
             by: failures - min(failures, metrics.networkChecksumFailures.value))
-        snapshot.backup = capture?.keeper.current.report
-        snapshot.load = loadReport
-        snapshot.groups = NodeStatus.busiest(groupTotals, by: loadReport)
-        snapshot.keysSkipped = load.keysSkipped
+        snapshot.backup = backup.capture?.keeper.current.report
+        snapshot.load = loadReporter.latest
+        snapshot.groups = NodeStatus.busiest(loadReporter.groupTotals, by: loadReporter.latest)
+        snapshot.keysSkipped = costs.load.keysSkipped
         let untimed = costs.countedTime
         usage.advance(
-            to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
+            to: now, busy: loop.busyNanoseconds, untimed: untimed, &costs.tableLoads,
+            &costs.commandCosts)
         snapshot.tables = usage.report
-        snapshot.tables.keySizes = keySizes.report
+        snapshot.tables.keySizes = maintenance.keySizes.report
         // A node does not know whether routers hide names with `metrics.names`, so it exports ids.
-        snapshot.tableTimes = CPUSeries(tableLoads.counters()) { table in
-            cluster.map.tables[table].map { _ in "\(table.rawValue)" }
+        snapshot.tableTimes = CPUSeries(costs.tableLoads.counters()) { table in
+            context.cluster.map.tables[table].map { _ in "\(table.rawValue)" }
         }
-        snapshot.commandTimes = CPUSeries(commandCosts.counters()) { $0 }
+        snapshot.commandTimes = CPUSeries(costs.commandCosts.counters()) { $0 }
         status.publish(snapshot)
     }
 }

@@ -13,14 +13,17 @@ final class PullServer {
     /// Each holds an engine view.
     private static let pullsMax = 64
 
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    /// Returns the side of a running replica that takes part in a kind of transfer.
+    private let party: (GroupID, TransferKind) -> (any TransferParty)?
     /// Of the pulls being read for other nodes, by a number of this server.
     private var connections: [UInt64: RPCConnection] = [:]
     private var nextNumber: UInt64 = 0
     private var openPulls = 0
     /// Bounded by `pullsMax` and the size of a pull. Nil ends an answer.
     private lazy var frames: Mailbox<(number: UInt64, frame: Bytes?)> =
-        node.loop.makeMailbox(capacity: .max) { [unowned self] messages in
+        context.loop.makeMailbox(capacity: .max) { [unowned self] messages in
             for (number, frame) in messages {
                 if let frame {
                     connections[number]?.sendFrames(frame)
@@ -30,7 +33,14 @@ final class PullServer {
             }
         }
 
-    init(_ node: NodeServer) { self.node = node }
+    init(
+        _ context: NodeContext, replicas: any ReplicaLookup,
+        party: @escaping (GroupID, TransferKind) -> (any TransferParty)?
+    ) {
+        self.context = context
+        self.replicas = replicas
+        self.party = party
+    }
 
     func serve(_ request: PullRequest, for asker: NodeID, on connection: RPCConnection) {
         nextNumber += 1
@@ -74,8 +84,10 @@ final class PullServer {
         streaming stream: (@Sendable (RecordBlock) -> Void)? = nil,
         then completion: @escaping (Result<Pulled, DatabaseError>) -> Void
     ) {
-        guard let replica = node.replica(query.group), !replica.isFailed else {
-            let message = "\(node.settings.name) has no running replica of group \(query.group)"
+        guard let replica = replicas.replica(of: query.group), !replica.isFailed,
+            let party = party(query.group, query.kind)
+        else {
+            let message = "\(context.settings.name) has no running replica of group \(query.group)"
             return completion(.failure(DatabaseError(.unavailable, message)))
         }
         guard openPulls < Self.pullsMax else {
@@ -91,7 +103,7 @@ final class PullServer {
         }
         let source: any BlockSource
         do throws(DatabaseError) {
-            source = try replica.party(query.kind).open(query.body, for: asker)
+            source = try party.open(query.body, for: asker)
         } catch {
             return fail(error)
         }
@@ -99,7 +111,7 @@ final class PullServer {
         let store = replica.store.id
         let allowed = query.kind == .shard ? disk.scheduler.servedBytesMax(.move) : Int.max
         let bytesMax = min(max(1, bytesMax), allowed, PullRequest.bytesMax)
-        node.surveys.fetch(on: disk.transferThreads.reader) {
+        context.jobs.fetch(on: disk.transferThreads.reader) {
             Result { () throws(DatabaseError) in try Self.read(source, bytesMax, stream) }
         } then: { [unowned self] (result: Result<(Pulled, Int), DatabaseError>) in
             openPulls -= 1

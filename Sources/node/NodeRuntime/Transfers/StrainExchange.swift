@@ -6,40 +6,47 @@ import ReplicationCore
 import ShardCore
 import WireProtocol
 
-/// Owned by the loop.
+/// Exchanges latency reports with the nodes that share a group with this one, so that background I/O yields to
+/// the clients of all of them.
 final class StrainExchange {
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    private let disks: [Disk]
     private var peers = PeerStrains()
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk]) {
+        self.context = context
+        self.replicas = replicas
+        self.disks = disks
+    }
 
     /// Called every `LatencyWindow.slice`.
     func advance() {
-        let now = node.now
-        let disturbsClients = node.disks.contains(where: \.scheduler.disturbsClients)
-        if disturbsClients { node.times.noteDisturbance(at: now) }
-        node.times.advance(to: now)
-        let strain = max(node.times.strain, peers.highest(now: now))
-        for disk in node.disks { disk.scheduler.advance(strain: strain) }
-        guard node.level >= .measuredLoad else { return }
-        send(StrainReport(strain: node.times.strain, disturbsClients: disturbsClients))
+        let now = context.now
+        let disturbsClients = disks.contains(where: \.scheduler.disturbsClients)
+        if disturbsClients { context.times.noteDisturbance(at: now) }
+        context.times.advance(to: now)
+        let strain = max(context.times.strain, peers.highest(now: now))
+        for disk in disks { disk.scheduler.advance(strain: strain) }
+        guard context.level >= .measuredLoad else { return }
+        send(StrainReport(strain: context.times.strain, disturbsClients: disturbsClients))
     }
 
     func receive(_ report: StrainReport, from sender: NodeID) {
-        peers.receive(report, from: sender, now: node.now)
-        if report.disturbsClients { node.times.noteDisturbance(at: node.now) }
+        peers.receive(report, from: sender, now: context.now)
+        if report.disturbsClients { context.times.noteDisturbance(at: context.now) }
     }
 
     private func send(_ own: StrainReport) {
-        let replicas = node.replicas.elements.lazy.filter { $0.isLed && !$0.isFailed }
+        func running() -> [any HostedReplica] { replicas.all.filter { $0.isLed && !$0.isFailed } }
         let reports = peers.reports(
             of: own,
             followers: {
-                replicas.filter(\.isLeader).flatMap { $0.core.membership.all.map(\.node) }
+                running().filter(\.isLeader).flatMap { $0.core.membership.all.map(\.node) }
             },
-            leaders: { replicas.map(\.leaderNode) })
-        for (peer, report) in reports where peer != .none && peer != node.cluster.node {
-            node.peers.send(.strain, to: peer) { report.encode(into: &$0) }
+            leaders: { running().map(\.leaderNode) })
+        for (peer, report) in reports where peer != .none && peer != context.cluster.node {
+            context.peers.send(.strain, to: peer) { report.encode(into: &$0) }
         }
     }
 }

@@ -22,15 +22,21 @@ struct TransferThreads {
     }
 }
 
-/// Owned by the loop. Every task that is not cancelled calls back once, on the loop, after the call has returned.
+/// Pulls and ingests records for all replicas of a node. Every task that is not cancelled calls back once, on the loop, after the call has returned.
 final class Transfers {
     let server: PullServer
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    /// Returns the side of a running replica that takes part in a kind of transfer.
+    private let party: (GroupID, TransferKind) -> (any TransferParty)?
     private var links: [NodeID: PullLink] = [:]
 
-    init(_ node: NodeServer) {
-        self.node = node
-        server = PullServer(node)
+    init(
+        _ context: NodeContext, replicas: any ReplicaLookup,
+        party: @escaping (GroupID, TransferKind) -> (any TransferParty)?
+    ) {
+        self.context = context
+        self.party = party
+        server = PullServer(context, replicas: replicas, party: party)
     }
 
     /// `source` may be this node. The blocks are verified by a thread of `disk`.
@@ -41,11 +47,11 @@ final class Transfers {
     ) -> TransferTask {
         let task = TransferTask()
         let query = TransferMessage(kind: kind, group: group, body: query)
-        let (loop, jobs) = (node.loop, node.surveys)
+        let (loop, jobs) = (context.loop, context.jobs)
         func finish(_ result: Result<Pulled, DatabaseError>) {
             loop.schedule(after: .zero) { if !task.isCancelled { completion(result) } }
         }
-        if source == node.cluster.node {
+        if source == context.cluster.node {
             server.read(query, bytesMax: bytesMax, for: source, then: finish)
         } else if let link = link(to: source) {
             link.pull(query, bytesMax: bytesMax) { answer in
@@ -72,7 +78,7 @@ final class Transfers {
         if slice.blocks.count > 1 { disk.expectSlices(in: engine) }
         let permit = IngestPermit()
         let task = TransferTask(permit: permit)
-        node.surveys.fetch(on: disk.transferThreads.writer) { () -> DatabaseError? in
+        context.jobs.fetch(on: disk.transferThreads.writer) { () -> DatabaseError? in
             do throws(DatabaseError) {
                 if try engine.ingest(slice, permit: permit, replaces: replaces) {
                     try afterwards?()
@@ -94,12 +100,11 @@ final class Transfers {
     /// Sends a small message to another node, on the replication connection. It may be lost.
     func notify(_ kind: TransferKind, of group: GroupID, at target: NodeID, _ body: Bytes) {
         let notice = TransferMessage(kind: kind, group: group, body: body)
-        node.peers.send(.transferNotice, to: target) { notice.encode(into: &$0) }
+        context.peers.send(.transferNotice, to: target) { notice.encode(into: &$0) }
     }
 
     func receive(notice: TransferMessage, from sender: NodeID) throws(DatabaseError) {
-        guard let replica = node.replica(notice.group), !replica.isFailed else { return }
-        try replica.party(notice.kind).receive(notice: notice.body, from: sender)
+        try party(notice.group, notice.kind)?.receive(notice: notice.body, from: sender)
     }
 
     /// Called every second.
@@ -110,9 +115,9 @@ final class Transfers {
 
     private func link(to source: NodeID) -> PullLink? {
         if let link = links[source], !link.isClosed { return link }
-        guard let address = node.peers.reachableAddress(of: source) else { return nil }
-        let link = PullLink(to: address, loop: node.loop, transport: node.transport) {
-            [unowned node] in node.hello(expects: source)
+        guard let address = context.peers.reachableAddress(of: source) else { return nil }
+        let link = PullLink(to: address, loop: context.loop, transport: context.transport) {
+            [unowned context] in context.hello(expects: source)
         }
         links[source] = link
         return link

@@ -10,36 +10,40 @@ import ShardCore
 import StorageAPI
 import ValueCore
 
-/// Owned by the loop. Each disk has one step at a time, and its shards take turns.
+/// Finds expired records and logs their removal. Each disk has one step at a time, and its shards take turns.
 final class ExpirySweep {
-    private struct Place {
+    private struct Cursor {
         var group: GroupID
         var shard: ShardID
         /// A routed key.
         var from: Bytes = []
     }
 
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
     /// By `Disk.index`. The first of each has a step that waits for the scheduler or is under way.
-    private var queues: [Int: ArraySlice<Place>] = [:]
+    private var queues: [Int: ArraySlice<Cursor>] = [:]
     /// Those in `queues`.
     private var shards: Set<ShardID> = []
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext, replicas: any ReplicaLookup) {
+        self.context = context
+        self.replicas = replicas
+    }
 
     /// The survey has found something expired in the shard.
-    func add(_ shard: ShardID, of replica: GroupReplica) {
+    func add(_ shard: ShardID, of replica: any HostedReplica) {
         guard shards.insert(shard).inserted else { return }
         let disk = replica.disk
-        queues[disk.index, default: []].append(Place(group: replica.group, shard: shard))
+        queues[disk.index, default: []].append(Cursor(group: replica.group, shard: shard))
         if queues[disk.index]?.count == 1 { requestStep(on: disk) }
     }
 
     private func requestStep(on disk: Disk) {
-        guard let place = queues[disk.index]?.first else { return }
+        guard let cursor = queues[disk.index]?.first else { return }
         disk.scheduler.request(.expiry) { [unowned self] grant in
             do throws(DatabaseError) {
-                try sweep(place, on: disk, grant)
+                try sweep(cursor, on: disk, grant)
             } catch {
                 endStep(on: disk)
                 disk.report(error)
@@ -47,13 +51,13 @@ final class ExpirySweep {
         }
     }
 
-    private func sweep(_ place: Place, on disk: Disk, _ grant: IOGrant) throws(DatabaseError) {
-        guard let (replica, owned) = leader(of: place), replica.disk === disk else {
+    private func sweep(_ cursor: Cursor, on disk: Disk, _ grant: IOGrant) throws(DatabaseError) {
+        guard let (replica, owned) = leader(of: cursor), replica.disk === disk else {
             return endStep(on: disk)
         }
         let store = replica.store
-        let time = Timestamp(milliseconds: node.versionTime / 1_000_000)
-        let from = StorageLayout.key(store.id, owned.shard.table, place.from)
+        let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
+        let from = StorageLayout.key(store.id, owned.shard.table, cursor.from)
         var rest = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
         if compareBytes(rest.start, from) < 0 { rest.start = from }
         store.sizes.track(store.state, in: store.id)
@@ -61,12 +65,12 @@ final class ExpirySweep {
         else { return endStep(on: disk) }
         let behind = range.end == rest.end ? nil : range.end
         let view = try store.engine.snapshot()
-        node.surveys.fetch(on: disk.surveyor) {
+        context.jobs.fetch(on: disk.surveyor) {
             SweepSlice(range, view, grant: grant) {
                 (try? $0.value.firstDeadline()).map { $0 < time } ?? false
             }
         } then: { [unowned self] (slice: SweepSlice) in
-            let isLogged = slice.failure == nil && logExpiry(of: slice.found, at: place)
+            let isLogged = slice.failure == nil && logExpiry(of: slice.found, at: cursor)
             endStep(on: disk, slice.work, next: isLogged ? slice.next ?? behind : nil)
             if let failure = slice.failure { disk.report(failure) }
         }
@@ -75,19 +79,19 @@ final class ExpirySweep {
     /// `next`: the storage key at which the shard's sweep continues; nil ends it.
     private func endStep(on disk: Disk, _ work: SweepWork = SweepWork(), next: Bytes? = nil) {
         disk.scheduler.charge(.expiry, bytes: work.bytes, cost: work.cost)
-        guard var place = queues[disk.index]?.popFirst() else { return }
+        guard var cursor = queues[disk.index]?.popFirst() else { return }
         if let next {
-            place.from = Bytes(next[StorageLayout.keyPrefixByteCount...])
-            queues[disk.index]?.append(place)
+            cursor.from = Bytes(next[StorageLayout.keyPrefixByteCount...])
+            queues[disk.index]?.append(cursor)
         } else {
-            shards.remove(place.shard)
+            shards.remove(cursor.shard)
         }
         requestStep(on: disk)
     }
 
     /// False when the rest of the shard has to wait until it is counted again.
-    private func logExpiry(of found: [SweepSlice.Found], at place: Place) -> Bool {
-        guard let (replica, owned) = leader(of: place) else { return false }
+    private func logExpiry(of found: [SweepSlice.Found], at cursor: Cursor) -> Bool {
+        guard let (replica, owned) = leader(of: cursor) else { return false }
         for record in found {
             // The store may have another number by now.
             let routedKey = Bytes(record.key[StorageLayout.keyPrefixByteCount...])
@@ -104,9 +108,10 @@ final class ExpirySweep {
         return true
     }
 
-    private func leader(of place: Place) -> (GroupReplica, OwnedShard)? {
-        guard let replica = node.replicas[place.group], replica.core.canPropose, !replica.isFailed,
-            !replica.isInstallingSnapshot, let owned = replica.store.state.shards[place.shard],
+    private func leader(of cursor: Cursor) -> (any HostedReplica, OwnedShard)? {
+        guard let replica = replicas.replica(of: cursor.group), replica.core.canPropose,
+            !replica.isFailed,
+            !replica.isInstallingSnapshot, let owned = replica.store.state.shards[cursor.shard],
             owned.phase == .owned
         else { return nil }
         return (replica, owned)

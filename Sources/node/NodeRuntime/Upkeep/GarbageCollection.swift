@@ -4,50 +4,50 @@ import KVBase
 import ShardCore
 import StorageAPI
 
-/// Whose records are to be deleted, the oldest first.
-struct GarbageCollection {
-    private var replicas: [GroupReplica] = []
+/// Queues the stores that have records to delete, and works on the oldest first.
+final class GarbageCollection {
+    private var replicas: [any HostedReplica] = []
     private var removed: [RemovedReplica] = []
 
     var isEmpty: Bool { replicas.isEmpty && removed.isEmpty }
 
     /// Its store has garbage.
-    mutating func add(_ replica: GroupReplica) {
+    func add(_ replica: any HostedReplica) {
         if !replicas.contains(where: { $0 === replica }) { replicas.append(replica) }
     }
 
-    mutating func add(_ rest: RemovedReplica) { removed.append(rest) }
+    func add(_ rest: RemovedReplica) { removed.append(rest) }
 
-    mutating func nextReplica() -> GroupReplica? {
+    private func nextReplica() -> (any HostedReplica)? {
         while let first = replicas.first, first.isFailed || first.store.garbage.isEmpty {
             replicas.removeFirst()
         }
         return replicas.first.flatMap { $0.isInstallingSnapshot ? nil : $0 }
     }
 
-    mutating func nextRemoved() -> RemovedReplica? {
+    private func nextRemoved() -> RemovedReplica? {
         while let first = removed.first, first.disk.failure != nil || first.garbage.isEmpty {
             removed.removeFirst()
         }
         return removed.first
     }
-}
 
-extension NodeServer {
-    /// Called every tick.
-    func collectGarbage() {
-        if let rest = garbage.nextRemoved() {
+    func removeAll() { (replicas, removed) = ([], []) }
+
+    /// Call every tick. While the backup recovers it reads old views, so files must not be dropped under them.
+    func step(isBackupRecovering: @autoclosure () -> Bool) {
+        if let rest = nextRemoved() {
             do throws(DatabaseError) {
                 if let range = try rest.collectGarbage() {
                     rest.disk.reclaim(
                         range, of: rest.engineKind,
-                        isAbandoned: capture?.keeper.isRecovering != true)
+                        isAbandoned: !isBackupRecovering())
                 }
             } catch {
                 rest.disk.report(error)
             }
         }
-        if let replica = garbage.nextReplica() {
+        if let replica = nextReplica() {
             do throws(DatabaseError) {
                 for range in try replica.store.collectGarbage() {
                     replica.disk.reclaim(range, of: replica.store.engineKind)

@@ -136,64 +136,41 @@ final class ShardDigestScan: Sendable {
     }
 }
 
-/// The digests that were asked for: those to be made, the first in each lane under way, and those made.
-struct ShardDigests {
+/// Computes the digests that the log asks for, one shard at a time in each lane, and keeps them for heartbeats.
+final class ShardDigests {
     /// Each holds a view of an engine.
     private static let digestionsMax = 16
     /// A verification inspects every shard, and heartbeats must not carry all of them for good.
     private static let inspectionLifetime = Nanoseconds.seconds(30)
 
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
     private var digestions: [ShardDigestScan] = []
     /// Those with a slice that waits for the scheduler or is being digested.
     private var busyLanes: Set<ShardDigestScan.Lane> = []
     private var made: [(digest: ShardDigest, until: Instant)] = []
 
-    func oldest(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
-        digestions.first { $0.lane == lane }
-    }
-
-    /// One of the same shard that is not reported yet is given up. False when too many are under way.
-    mutating func makeRoom(for shard: ShardID, of group: GroupID) -> Bool {
-        made.removeAll { $0.digest.group == group && $0.digest.shard == shard }
-        cancel(shard, of: group)
-        return digestions.count < Self.digestionsMax
+    init(_ context: NodeContext, replicas: any ReplicaLookup) {
+        self.context = context
+        self.replicas = replicas
     }
 
     /// Stops reading the shard. A finished digest stays.
-    mutating func cancel(_ shard: ShardID, of group: GroupID) {
+    func cancel(_ shard: ShardID, of group: GroupID) {
         digestions.removeAll { $0.group == group && $0.owned.shard.id == shard }
     }
 
-    mutating func add(_ digestion: ShardDigestScan) { digestions.append(digestion) }
-    mutating func remove(_ digestion: ShardDigestScan) { digestions.removeAll { $0 === digestion } }
-    /// False if the lane has a slice already.
-    mutating func beginSlice(in lane: ShardDigestScan.Lane) -> Bool {
-        busyLanes.insert(lane).inserted
-    }
-    mutating func endSlice(in lane: ShardDigestScan.Lane) { busyLanes.remove(lane) }
+    /// Releases all views, as the engines require before they close.
+    func close() { (digestions, made) = ([], []) }
 
-    /// Nothing newer was asked for.
-    func isNewest(_ digestion: ShardDigestScan) -> Bool { digestions.contains { $0 === digestion } }
-
-    mutating func add(_ digest: ShardDigest, now: Instant) {
-        let isInspection = digest.collections != nil
-        made.append((digest, isInspection ? now + Self.inspectionLifetime : .distantFuture))
-    }
-
-    /// The digests to report. Forgets those that have expired, or whose shard is no longer here.
-    mutating func reports(now: Instant, where isPresent: (ShardDigest) -> Bool) -> [ShardDigest] {
-        made.removeAll { now >= $0.until || !isPresent($0.digest) }
-        return made.map(\.digest)
-    }
-}
-
-extension NodeServer {
-    /// Called when the engine holds exactly what the entry that asked has left.
-    func digest(_ owned: OwnedShard, of replica: GroupReplica, checksCollections: Bool)
+    /// Called when the engine holds exactly what the entry that asked has left. Replaces an earlier digest of the shard.
+    func start(_ owned: OwnedShard, of replica: any HostedReplica, checksCollections: Bool)
         throws(DatabaseError)
     {
-        guard digests.makeRoom(for: owned.shard.id, of: replica.group) else {
-            log.warning(
+        made.removeAll { $0.digest.group == replica.group && $0.digest.shard == owned.shard.id }
+        cancel(owned.shard.id, of: replica.group)
+        guard digestions.count < Self.digestionsMax else {
+            context.log.warning(
                 "shard checksum skipped: too many are in progress",
                 [LogField("shard", owned.shard.id), LogField("group", replica.group)])
             return
@@ -203,17 +180,17 @@ extension NodeServer {
         // Nothing waits for the inspection of a shard that is in service, unlike that of a restored one.
         let ioClass: IOClass = checksCollections && !owned.isImporting ? .scrub : .verify
         let lane = ShardDigestScan.Lane(disk: replica.disk.index, ioClass: ioClass)
-        let time = Timestamp(milliseconds: versionTime / 1_000_000)
+        let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
         let collections =
             checksCollections ? CollectionScan(of: owned, in: store.id, at: time) : nil
-        digests.add(
+        digestions.append(
             try ShardDigestScan(
                 owned, in: store, lane: lane, floor: replica.mark, collections: collections))
         continueDigests(in: lane, on: replica.disk)
     }
 
     private func continueDigests(in lane: ShardDigestScan.Lane, on disk: Disk) {
-        guard nextDigestion(in: lane) != nil, digests.beginSlice(in: lane) else { return }
+        guard nextDigestion(in: lane) != nil, busyLanes.insert(lane).inserted else { return }
         disk.scheduler.request(lane.ioClass) { [unowned self] grant in
             guard let digestion = nextDigestion(in: lane),
                 let store = replica(for: digestion)?.store
@@ -222,17 +199,17 @@ extension NodeServer {
             }
             let recordsBefore = digestion.current.digest.records
             let scan = digestion.nextScan(for: store.sizes)
-            surveys.fetch(on: disk.surveyor) {
+            context.jobs.fetch(on: disk.surveyor) {
                 digestion.digestSlice(bytesMax: grant.bytes, counting: scan)
             } then: { [unowned self] (slice: (bytes: Int, scan: SegmentScan?)) in
                 if let scan = slice.scan { store.sizes.record(scan) }
                 let progress = digestion.current
                 if let failure = progress.failure {
-                    digests.remove(digestion)
+                    digestions.removeAll { $0 === digestion }
                     disk.report(failure)
                 } else if progress.isComplete {
                     finish(digestion, progress)
-                    digests.remove(digestion)
+                    digestions.removeAll { $0 === digestion }
                 }
                 endSlice(
                     in: lane, on: disk, bytes: slice.bytes,
@@ -243,9 +220,9 @@ extension NodeServer {
 
     /// The oldest one that is still wanted.
     private func nextDigestion(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
-        while let digestion = digests.oldest(in: lane) {
+        while let digestion = digestions.first(where: { $0.lane == lane }) {
             if replica(for: digestion) != nil { return digestion }
-            digests.remove(digestion)
+            digestions.removeAll { $0 === digestion }
         }
         return nil
     }
@@ -254,7 +231,7 @@ extension NodeServer {
         in lane: ShardDigestScan.Lane, on disk: Disk, bytes: Int, records: Int = 0
     ) {
         disk.scheduler.charge(lane.ioClass, bytes: bytes, records: records)
-        digests.endSlice(in: lane)
+        busyLanes.remove(lane)
         continueDigests(in: lane, on: disk)
     }
 
@@ -265,31 +242,37 @@ extension NodeServer {
             epoch: digestion.owned.shard.epoch, index: digestion.index,
             digest: progress.digest.value, records: progress.digest.records, floor: digestion.floor)
         digest.collections = progress.collections
-        digests.add(digest, now: now)
-        controllers.reportSoon()
+        let isInspection = digest.collections != nil
+        made.append((digest, isInspection ? context.now + Self.inspectionLifetime : .distantFuture))
+        context.reportSoon()
     }
 
     /// Nil when the digest is not wanted any more.
-    private func replica(for digestion: ShardDigestScan) -> GroupReplica? {
+    private func replica(for digestion: ShardDigestScan) -> (any HostedReplica)? {
         let shard = digestion.owned.shard
         let replica = replica(
             digestion.replica, of: digestion.group, with: shard.id, shard.epoch)
-        return replica?.isFailed == false && digests.isNewest(digestion) ? replica : nil
+        let isNewest = digestions.contains { $0 === digestion }
+        return replica?.isFailed == false && isNewest ? replica : nil
     }
 
     private func replica(
         _ id: ReplicaID, of group: GroupID, with shard: ShardID, _ epoch: Epoch
-    ) -> GroupReplica? {
-        guard let replica = replicas[group], replica.id == id,
+    ) -> (any HostedReplica)? {
+        guard let replica = replicas.replica(of: group), replica.id == id,
             replica.store.state.shards[shard]?.shard.epoch == epoch
         else { return nil }
         return replica
     }
 
-    /// The digests that still say something of what is here.
-    func digestReports() -> [ShardDigest] {
-        digests.reports(now: now) {
-            replica($0.replica, of: $0.group, with: $0.shard, $0.epoch) != nil
+    /// The digests to report. Forgets those that have expired, or whose shard is no longer here.
+    func reports() -> [ShardDigest] {
+        let now = context.now
+        made.removeAll { digest, until in
+            now >= until
+                || replica(digest.replica, of: digest.group, with: digest.shard, digest.epoch)
+                    == nil
         }
+        return made.map(\.digest)
     }
 }

@@ -9,39 +9,42 @@ import StorageAPI
 import Threads
 import ValueCore
 
-/// The latest reports. `StoreSizes` decides what is read.
-struct ShardSurvey {
+/// Scans the shards that are led here, and keeps their latest size reports. `StoreSizes` decides what is read.
+final class ShardSurvey {
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    private let expiries: ExpirySweep
     private(set) var reports = SortedRecords<ShardID, ShardReport>()
     /// Whose reports are newer than the last heartbeats.
     private(set) var changed: [ShardID] = []
     /// Groups with a step that waits for the disk's scheduler or is under way.
     private var busy: Set<GroupID> = []
 
-    /// False if the group has a step already.
-    mutating func beginStep(of group: GroupID) -> Bool { busy.insert(group).inserted }
-    mutating func endStep(of group: GroupID) { busy.remove(group) }
+    init(_ context: NodeContext, replicas: any ReplicaLookup, expiries: ExpirySweep) {
+        self.context = context
+        self.replicas = replicas
+        self.expiries = expiries
+    }
 
-    mutating func note(_ report: ShardReport) {
+    private func record(_ report: ShardReport) {
         guard reports[report.shard] != report else { return }
         reports.set(report, for: report.shard)
         changed.append(report.shard)
     }
 
     /// The shard is not here any more. It may be here in another group, with a later epoch than this.
-    mutating func forget(_ shard: ShardID, through epoch: Epoch) {
+    func forget(_ shard: ShardID, through epoch: Epoch) {
         if let known = reports[shard], known.epoch <= epoch { reports.remove(shard) }
     }
 
     /// The controllers were told.
-    mutating func forgetChanges() { changed.removeAll(keepingCapacity: true) }
-}
+    func forgetChanges() { changed.removeAll(keepingCapacity: true) }
 
-extension NodeServer {
     /// Called every second.
-    func surveyShards() {
-        let time = Timestamp(milliseconds: versionTime / 1_000_000)
+    func tick(disks: [Disk]) {
+        let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
         var expiring: [Int: SweepWork] = [:]
-        for replica in replicas.elements {
+        for replica in replicas.all {
             let store = replica.store
             guard isSurveyed(replica) else {
                 store.sizes.tickAsFollower()
@@ -59,34 +62,34 @@ extension NodeServer {
     }
 
     /// The time estimate of a move needs the shard's size, and under load a pass can take as long as the copy.
-    func publishSize(ofFenced shard: ShardID, in replica: GroupReplica) {
+    func publishSize(ofFenced shard: ShardID, in replica: any HostedReplica) {
         let store = replica.store
         store.sizes.track(store.state, in: store.id)
         store.sizes.reportInheritedSize(of: shard)
         publishSizes(of: replica)
     }
 
-    private func isSurveyed(_ replica: GroupReplica) -> Bool {
-        replicas[replica.group] === replica && replica.isLeader && !replica.isFailed
+    private func isSurveyed(_ replica: any HostedReplica) -> Bool {
+        replicas.replica(of: replica.group) === replica && replica.isLeader && !replica.isFailed
     }
 
     /// The scheduler's queue makes the groups of a disk take turns.
-    private func requestSurveyStep(of replica: GroupReplica) {
+    private func requestSurveyStep(of replica: any HostedReplica) {
         guard isSurveyed(replica), replica.store.sizes.isSurveying,
-            survey.beginStep(of: replica.group)
+            busy.insert(replica.group).inserted
         else { return }
         replica.disk.scheduler.request(.scan) { [unowned self] grant in
             do throws(DatabaseError) {
                 try runSurveyStep(of: replica, bytesMax: grant.bytes)
             } catch {
-                survey.endStep(of: replica.group)
+                busy.remove(replica.group)
                 replica.disk.report(error)
             }
         }
     }
 
     /// Each step has a view of its own, so that none holds space for long.
-    private func runSurveyStep(of replica: GroupReplica, bytesMax: Int) throws(DatabaseError) {
+    private func runSurveyStep(of replica: any HostedReplica, bytesMax: Int) throws(DatabaseError) {
         guard isSurveyed(replica) else { return endSurveyStep(of: replica, []) }
         let store = replica.store
         store.sizes.track(store.state, in: store.id)
@@ -94,7 +97,7 @@ extension NodeServer {
         publishSizes(of: replica)
         guard !scans.isEmpty else { return endSurveyStep(of: replica, []) }
         let view = try store.engine.snapshot()
-        surveys.fetch(on: replica.disk.surveyor) {
+        context.jobs.fetch(on: replica.disk.surveyor) {
             defer { view.release() }
             return SegmentScan.read(scans, from: view, bytesMax: bytesMax)
         } then: { [unowned self] (attempted: [SegmentScan]) in
@@ -102,23 +105,23 @@ extension NodeServer {
         }
     }
 
-    private func endSurveyStep(of replica: GroupReplica, _ scans: [SegmentScan]) {
+    private func endSurveyStep(of replica: any HostedReplica, _ scans: [SegmentScan]) {
         let bytes = scans.reduce(0) { $0 + $1.chargedBytes }
         replica.disk.scheduler.charge(
             .scan, bytes: bytes, cost: replica.store.sizes.charge(forReading: bytes))
         for scan in scans { replica.store.sizes.didSurvey(scan) }
-        survey.endStep(of: replica.group)
+        busy.remove(replica.group)
         requestSurveyStep(of: replica)
     }
 
     /// A shard on the move keeps the figure that it left with until its new group has all of it.
-    private func publishSizes(of replica: GroupReplica) {
+    private func publishSizes(of replica: any HostedReplica) {
         for finding in replica.store.sizes.takeFindings() {
             let (id, epoch) = (finding.report.shard, finding.report.epoch)
             // The new owner may be led here too, and have reported already.
             let isFenced = replica.store.state.shards[id]?.phase != .owned
-            if isFenced, survey.reports[id]?.epoch ?? .none > epoch { continue }
-            survey.note(finding.report)
+            if isFenced, reports[id]?.epoch ?? .none > epoch { continue }
+            record(finding.report)
             if finding.needsSweep { expiries.add(finding.report.shard, of: replica) }
         }
     }

@@ -8,13 +8,17 @@ import NodeCore
 import ShardCore
 import StorageAPI
 
-/// Owned by the loop. Each disk has one step at a time.
+/// Removes the tombstones that finished shard copies have left. Each disk has one step at a time.
 final class TombstoneSweep {
-    private unowned let node: NodeServer
+    private let replicas: any ReplicaLookup
+    private let jobs: Completions
     /// By `Disk.index`.
     private var busyDisks: Set<Int> = []
 
-    init(_ node: NodeServer) { self.node = node }
+    init(replicas: any ReplicaLookup, jobs: Completions) {
+        self.replicas = replicas
+        self.jobs = jobs
+    }
 
     /// Called every second. Continues until the disk has nothing left to sweep, or a step fails.
     func resume(on disk: Disk) {
@@ -30,19 +34,19 @@ final class TombstoneSweep {
         }
     }
 
-    private func nextReplica(on disk: Disk) -> GroupReplica? {
-        node.replicas.elements.first { $0.disk === disk && needsSweep($0) }
+    private func nextReplica(on disk: Disk) -> (any HostedReplica)? {
+        replicas.all.first { $0.disk === disk && needsSweep($0) }
     }
 
-    private func needsSweep(_ replica: GroupReplica) -> Bool {
+    private func needsSweep(_ replica: any HostedReplica) -> Bool {
         !replica.store.sweeps.isEmpty && !replica.isFailed && !replica.isInstallingSnapshot
-            && node.replicas[replica.group] === replica
+            && replicas.replica(of: replica.group) === replica
     }
 
-    private func sweep(_ replica: GroupReplica, _ grant: IOGrant) throws(DatabaseError) {
+    private func sweep(_ replica: any HostedReplica, _ grant: IOGrant) throws(DatabaseError) {
         let (store, disk) = (replica.store, replica.disk)
         let (range, view) = (store.sweeps[0], try store.engine.snapshot())
-        node.surveys.fetch(on: disk.surveyor) {
+        jobs.fetch(on: disk.surveyor) {
             SweepSlice(range, view, grant: grant) { $0.isTombstone }
         } then: { [unowned self] (slice: SweepSlice) in
             endStep(on: disk, slice.work)

@@ -110,7 +110,7 @@ public final class UnsafeRecovery {
             let hosts = group.record.placements.compactMap { cluster.node($0.node) }
             guard let lost = hosts.first(where: { !$0.process.isRunning }),
                 hosts.contains(where: {
-                    $0.process.isRunning && $0.server?.replica(id)?.store.isSuspect == true
+                    $0.process.isRunning && $0.server?.replicas[id]?.store.isSuspect == true
                 })
             else { continue }
             if !hasAddedNode { cluster.addNode().start() }
@@ -147,7 +147,7 @@ public final class UnsafeRecovery {
     }
 
     private func leaderStore(of group: GroupID) -> ReplicaStore? {
-        cluster.leader(of: group)?.server?.replica(group)?.store
+        cluster.leader(of: group)?.server?.replicas[group]?.store
     }
 
     /// Nil once no operation on shards is left, and each group holds exactly its shards of the map.

@@ -95,7 +95,7 @@ struct Convergence {
                 guard let place = group.record.placements.first(where: { $0.replica == owner }),
                     let server = cluster.node(place.node)?.server
                 else { continue }
-                return server.replica(shard.group).map { $0.id != owner || $0.isFailed } ?? true
+                return server.replicas[shard.group].map { $0.id != owner || $0.isFailed } ?? true
             }
             return false
         }
@@ -127,7 +127,7 @@ struct Convergence {
             return "group \(id) is unavailable or under-replicated: \(replicas)"
         }
         for placement in group.record.placements {
-            let replica = cluster.node(placement.node)?.server?.replica(id)
+            let replica = cluster.node(placement.node)?.server?.replicas[id]
             guard let replica, replica.id == placement.replica, !replica.isFailed else {
                 return "replica \(placement.replica) of group \(id) is missing or has failed"
             }

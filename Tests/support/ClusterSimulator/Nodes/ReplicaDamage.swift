@@ -66,7 +66,7 @@ final class ReplicaDamage {
         affected.removeAll { group, id, applied in
             let isMember = invariants.state(of: group)?.membership.contains(id)
             guard let server else { return isMember == false }
-            guard let replica = server.replica(group), replica.id == id else {
+            guard let replica = server.replicas[group], replica.id == id else {
                 return isMember != true
             }
             return !replica.isFailed && !replica.core.owesEntries && replica.core.applied >= applied

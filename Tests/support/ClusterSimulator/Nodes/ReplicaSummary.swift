@@ -20,7 +20,7 @@ public struct ReplicaSummary: CustomStringConvertible {
     private let failure: DatabaseError?
 
     init(_ replica: GroupReplica) {
-        (group, id, node) = (replica.group, replica.id, replica.node.cluster.node)
+        (group, id, node) = (replica.group, replica.id, replica.context.cluster.node)
         (term, commit, role) = (replica.core.term, replica.core.commit, replica.core.role)
         (membership, state, failure) = (
             replica.core.membership, replica.store.state, replica.failure
@@ -38,5 +38,5 @@ public struct ReplicaSummary: CustomStringConvertible {
 }
 
 extension GroupReplica {
-    var name: String { "replica \(id) of group \(group) on \(node.settings.name)" }
+    var name: String { "replica \(id) of group \(group) on \(context.settings.name)" }
 }

@@ -109,7 +109,7 @@ public final class SimulatedNode {
     }
 
     private func release(_ server: NodeServer, hasCrashed: Bool) {
-        lastView = server.cluster
+        lastView = server.context.cluster
         countCoverage(server.metrics)
         if hasCrashed {
             for disk in disks { disk.crash() }
@@ -140,8 +140,10 @@ public final class SimulatedNode {
     var server: NodeServer? { host.service }
 
     /// `.none` until it has joined. Known while the node is down, like `formatVersions`.
-    public var id: NodeID { (server?.cluster ?? lastView).node }
-    public var formatVersions: DiskFormatVersions { (server?.cluster ?? lastView).levels.onDisk }
+    public var id: NodeID { (server?.context.cluster ?? lastView).node }
+    public var formatVersions: DiskFormatVersions {
+        (server?.context.cluster ?? lastView).levels.onDisk
+    }
 
     /// Those of groups with a leader; none while the node is down.
     public var replicas: [ReplicaSummary] {
@@ -151,13 +153,13 @@ public final class SimulatedNode {
     /// Requests that a connected router still waits for, and unconfirmed reads. Zero at rest.
     public var pendingRequests: Int {
         guard let server, let monitor = server.observer as? NodeMonitor else { return 0 }
-        return monitor.unansweredCount(in: server.sessions) + server.unconfirmed.count
+        return monitor.unansweredCount(in: server.sessions) + server.responder.unconfirmed.count
     }
 
-    func hasQuorumReplica(of group: GroupID) -> Bool { server?.replica(group)?.isLed == false }
+    func hasQuorumReplica(of group: GroupID) -> Bool { server?.replicas[group]?.isLed == false }
 
     func leaseHolder(of group: GroupID) -> GroupReplica? {
-        guard let replica = server?.replica(group), replica.isLeader, !replica.isFailed else {
+        guard let replica = server?.replicas[group], replica.isLeader, !replica.isFailed else {
             return nil
         }
         return replica.core.canServeReads(at: process.inspect { replica.node.now }) ? replica : nil
@@ -206,7 +208,7 @@ public final class SimulatedNode {
     /// Crashes the node and restores an older copy of the engine that holds the group. False, without
     /// any effect, if there is no such copy.
     public func rollBackEngine(_ group: GroupID) -> Bool {
-        guard let replica = server?.replica(group),
+        guard let replica = server?.replicas[group],
             let restore = injected.takeEngineCopy(of: replica)
         else { return false }
         wasDamaged = true
@@ -217,7 +219,7 @@ public final class SimulatedNode {
 
     /// Stops one replica as a damaged record does, also after each restart.
     public func damage(_ group: GroupID) {
-        guard let replica = server?.replica(group) else { return }
+        guard let replica = server?.replicas[group] else { return }
         wasDamaged = true
         process.perform { injected.stop(replica) }
     }
@@ -225,7 +227,7 @@ public final class SimulatedNode {
     /// The disk that holds the group fails its checksums or its writes. When the node exits, the disk
     /// is replaced with an empty one.
     public func failDisk(of group: GroupID, byCorruption: Bool) {
-        guard let replica = server?.replica(group) else { return }
+        guard let replica = server?.replicas[group] else { return }
         wasDamaged = true
         injected.failDisk(of: replica, byCorruption: byCorruption)
         recorder.count("node.failedDisks")

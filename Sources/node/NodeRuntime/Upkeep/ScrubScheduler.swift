@@ -11,17 +11,28 @@ import StorageAPI
 import SystemdSupport
 import WireProtocol
 
-extension NodeServer {
+/// Starts the scrubs of disks, when they are due or on request, and acts on their results.
+final class ScrubScheduler {
     /// A disk that was never checked is, within this time after the start; not at once, and not all
     /// nodes at once.
     private static let firstWithin: UInt64 = 3_600
     /// After a check that could not read.
     private static let retryAfter = Nanoseconds.seconds(3_600)
 
+    private let context: NodeContext
+    private let disks: [Disk]
+    /// The earliest start of the next scrub, by `Disk.index`. A disk without an entry has no such bound yet.
+    private var notBefore: [Int: Instant] = [:]
+
+    init(_ context: NodeContext, disks: [Disk]) {
+        self.context = context
+        self.disks = disks
+    }
+
     /// Called every second.
-    func scrub() {
+    func tick() {
         for disk in disks {
-            guard disk.failure == nil, !isStopping else {
+            guard disk.failure == nil, !context.isStopping else {
                 disk.scrub.cancel()
                 continue
             }
@@ -30,30 +41,31 @@ extension NodeServer {
     }
 
     private func isDue(_ disk: Disk) -> Bool {
-        let period = settings.scrubPeriod.count / 1_000_000_000
-        guard period > 0, !disk.scrub.isRunning, now >= disk.scrubNotBefore else { return false }
+        let period = context.settings.scrubPeriod.count / 1_000_000_000
+        guard period > 0, !disk.scrub.isRunning, context.now >= notBefore[disk.index] ?? .origin
+        else { return false }
         let record = disk.scrub.record
         guard record.succeeded == 0 else {
             return record.isOver(
                 period, now: EventLoop.wallClockNanoseconds() / 1_000_000_000)
         }
-        if disk.scrubNotBefore == .origin {
-            let wait = random.next() % min(period, Self.firstWithin)
-            disk.scrubNotBefore = now + .seconds(wait)
+        if notBefore[disk.index] == nil {
+            let wait = context.random.next() % min(period, Self.firstWithin)
+            notBefore[disk.index] = context.now + .seconds(wait)
         }
-        return now >= disk.scrubNotBefore
+        return context.now >= notBefore[disk.index] ?? .origin
     }
 
     private func startScrub(_ disk: Disk, why: String) {
         guard disk.failure == nil else { return }
         let bytes = disk.allEngines.reduce(disk.log.totalBytes) { $0 + $1.statistics.scrubBytes }
-        let number = surveys.add { [unowned self] in finishScrub(disk) }
-        let mailbox = surveys.mailbox
+        let number = context.jobs.add { [unowned self] in finishScrub(disk) }
+        let mailbox = context.jobs.mailbox
         let starts = disk.scrub.start(
             disk.allEngines, disk.log.scrubJob, totalBytes: bytes
         ) { _ = mailbox.post((number, nil)) }
-        guard starts else { return surveys.forget(number) }
-        log.info("disk scrub started", [LogField("path", disk.path), LogField("why", why)])
+        guard starts else { return context.jobs.forget(number) }
+        context.log.info("disk scrub started", [LogField("path", disk.path), LogField("why", why)])
     }
 
     private func finishScrub(_ disk: Disk) {
@@ -62,24 +74,25 @@ extension NodeServer {
         switch disk.scrub.outcome {
         case nil, .stopped: break
         case .whole:
-            log.info("disk scrub found no damage", [path, LogField("bytes", status.doneBytes)])
+            context.log.info(
+                "disk scrub found no damage", [path, LogField("bytes", status.doneBytes)])
         case .unreadable(let error):
-            disk.scrubNotBefore = now + Self.retryAfter
-            log.warning(
+            notBefore[disk.index] = context.now + Self.retryAfter
+            context.log.warning(
                 "disk scrub incomplete: some data could not be read",
                 [path, LogField("reason", error.message)])
         case .damaged(let error, let inLog):
-            log.error("disk scrub found damage", [path, LogField("reason", error.message)])
-            // Of an engine's, the disk's failure counts it.
-            if inLog { metrics.logChecksumFailures.increment() }
+            context.log.error("disk scrub found damage", [path, LogField("reason", error.message)])
+            // Damage in an engine is counted when the disk fails.
+            if inLog { context.metrics.logChecksumFailures.increment() }
             disk.report(error)
         }
     }
 
     /// The answer to an operators' tool.
-    func scrub(_ request: ScrubRequest) -> [ScrubStatus] {
+    func status(for request: ScrubRequest) -> [ScrubStatus] {
         if request.starts {
-            for disk in disks where disk.failure == nil && !isStopping {
+            for disk in disks where disk.failure == nil && !context.isStopping {
                 startScrub(disk, why: "asked for")
             }
         }

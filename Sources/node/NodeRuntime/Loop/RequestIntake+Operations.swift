@@ -1,4 +1,4 @@
-// Requests of routers, and replication messages of peers.
+// Operations on their way to a replica, and those that wait until their response fits.
 
 import EventLoop
 import KVBase
@@ -8,7 +8,7 @@ import ReplicationCore
 import ShardCore
 import WireProtocol
 
-extension NodeServer {
+extension RequestIntake {
     /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
     func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
         guard session.postponed.precede(operation) || !take(operation, waiter) else { return }
@@ -18,7 +18,7 @@ extension NodeServer {
 
     /// The same for one of a controller, or that waited here; nothing when its router is gone.
     func carryOut(_ operation: Bytes, _ waiter: Waiter) {
-        let waiter = unconfirmed.withdraw(waiter)
+        let waiter = responder.unconfirmed.withdraw(waiter)
         let session = sessions[waiter]
         guard session != nil || waiter.slot == Waiter.commandSlot else { return }
         do throws(DatabaseError) {
@@ -31,7 +31,7 @@ extension NodeServer {
                 }
             }
         } catch {
-            answer(waiter, error: error)
+            responder.answer(waiter, error: error)
         }
     }
 
@@ -45,7 +45,7 @@ extension NodeServer {
                 carryOut(operation, waiter)
             } else if busy.contains(waiter.slot) || !take(place) {
                 busy.insert(waiter.slot)
-                left.append((operation, unconfirmed.withdraw(waiter)))
+                left.append((operation, responder.unconfirmed.withdraw(waiter)))
             }
         }
         for (operation, waiter) in left.reversed() {
@@ -57,12 +57,12 @@ extension NodeServer {
     private func resumeSoon() {
         guard !isResuming else { return }
         isResuming = true
-        loop.schedule(after: .milliseconds(1)) { [unowned self] in
+        context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
             isResuming = false
-            let end = now + Self.engineShare
+            let end = now + TurnShares.engineShare
             let waiting = sessions.all.filter { !$0.postponed.isEmpty }
             // In any order, since the first may take all the time.
-            for session in waiting.shuffled(using: &random) {
+            for session in waiting.shuffled(using: &context.random) {
                 // Each measurement adds to the output, which a congested session would accumulate.
                 guard !session.isCongested else {
                     resumeSoon()
@@ -86,27 +86,22 @@ extension NodeServer {
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
             guard let operation = try? ClientOperation(from: &reader) else { return true }
-            return take(operation, unconfirmed.withdraw(waiter))
+            return take(operation, responder.unconfirmed.withdraw(waiter))
         }
     }
 
     /// False when the operation has to come again later.
     private func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard let replica = replicas[operation.group], !replica.isFailed else {
-            answer(
+            responder.answer(
                 waiter,
                 error: DatabaseError(
                     .notLeader, "this node has no replica of group \(operation.group)"))
             return true
         }
-        guard refusesRequests else { return replica.take(operation, waiter) }
+        guard context.refusesRequests else { return replica.take(operation, waiter) }
         replica.answerNotLeader(waiter)
         return true
     }
 
-    func receive(_ message: PeerMessage, from sender: NodeID) {
-        metrics.peerMessages.increment()
-        guard let replica = replicas[message.group], replica.id == message.to else { return }
-        replica.receive(message.message, from: message.from, node: sender)
-    }
 }

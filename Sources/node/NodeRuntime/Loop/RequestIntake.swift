@@ -7,12 +7,56 @@ import NodeCore
 import QuorumCore
 import RPC
 import ShardCore
+import Threads
 
-extension NodeServer {
-    /// How long requests, and the entries of one group, may go on looking into engines in a turn. A look takes
-    /// microseconds, but a millisecond on a cold disk or beside long keys, and one command brings tens of thousands: the
-    /// groups would lose their leader.
-    static let engineShare = Nanoseconds.milliseconds(20)
+/// Reads the requests of routers and hands them to replicas. It divides each turn among the connections, and keeps
+/// the order within each.
+final class RequestIntake {
+    let context: NodeContext
+    let replicas: GroupReplicas
+    let sessions: RouterSessions
+    let responder: Responder
+    let costs: RequestCosts
+    private let quorum: QuorumService
+    let disks: [Disk]
+    let vitals: any VitalsSource
+    /// These threads look keys up ahead of the loop, and run lanes beside it.
+    let readers: Helpers
+    private let observer: (any NodeObserver)?
+    @exclusivity(unchecked) var lanePace: LaneScheduler
+    /// The sessions with frames that are not read to their end, in the order in which they are served.
+    var unreadSessions: [RouterSession] = []
+    /// A timer is set for `unreadSessions`. Otherwise they are read at the end of this turn.
+    private var readsLater = false
+    /// A timer is set to retry postponed operations.
+    var isResuming = false
+
+    init(
+        _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
+        responder: Responder, costs: RequestCosts, quorum: QuorumService, disks: [Disk],
+        vitals: any VitalsSource, readers: Helpers, observer: (any NodeObserver)?
+    ) {
+        self.context = context
+        self.replicas = replicas
+        self.sessions = sessions
+        self.responder = responder
+        self.costs = costs
+        self.quorum = quorum
+        self.disks = disks
+        self.vitals = vitals
+        self.readers = readers
+        self.observer = observer
+        lanePace = LaneScheduler(
+            threadsMax: min(context.settings.readThreads, readers.processors),
+            turnBytesMin: context.limits.laneTurnBytesMin)
+    }
+
+    var now: Instant { context.now }
+
+    /// Call first at the end of a turn, so that what it reads is proposed in the same turn.
+    func readDeferredFrames() {
+        if !unreadSessions.isEmpty, !readsLater { readOn() }
+    }
 
     /// Writes wait for the end of the turn; reads are answered now. What the turn has no time for is read in the next
     /// ones, as if it were still on its way: so the order of a connection stays. While engines read ahead, or
@@ -21,18 +65,20 @@ extension NodeServer {
         _ reader: inout ByteReader, isLed: Bool, _ session: RouterSession
     ) throws(DatabaseError) {
         if isLed {
-            metrics.requestFrames.increment()
+            context.metrics.requestFrames.increment()
             session.didReceiveFrame()
             lanePace.didReceive(bytes: reader.remaining)
         }
         let now = now
-        let frame = (isLed, times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds))
+        let frame = (
+            isLed, context.times.arrival(at: now, busyNanoseconds: context.loop.busyNanoseconds)
+        )
         let isFirst = session.unread.isEmpty
         // Not behind the timer of another session's backlog.
         let isForLanes =
             isLed && !readsLater && lanePace.isWanted(unread: reader.remaining, at: now)
         if isFirst, !wantsReadAhead, !isForLanes {
-            var allowance = Allowance(end: shares.requests.end(from: now), requests: .max)
+            var allowance = Allowance(end: context.shares.requests.end(from: now), requests: .max)
             try read(&reader, frame, session, &allowance)
             if !reader.isAtEnd { readLater() }
         }
@@ -66,7 +112,7 @@ extension NodeServer {
         let asker = Waiter(
             slot: session.slot, generation: session.generation, token: 0, received: frame.received)
         while !reader.isAtEnd, allowance.takeRequest(at: now) {
-            ask(try QuorumRequest(from: &reader), for: .router(asker))
+            quorum.ask(try QuorumRequest(from: &reader), for: .router(asker))
         }
     }
 
@@ -77,7 +123,7 @@ extension NodeServer {
         var now = now
         let waited = Nanoseconds.microseconds(UInt64(now.microseconds &- received))
         var count: UInt64 = 0
-        defer { metrics.loopWait.observe(waited, count: count) }
+        defer { context.metrics.loopWait.observe(waited, count: count) }
         while !reader.isAtEnd, allowance.takeRequest(at: now) {
             let token = try reader.readUInt32()
             let operation = try ClientOperation(from: &reader)
@@ -106,7 +152,7 @@ extension NodeServer {
     private func readLater() {
         guard !readsLater else { return }
         readsLater = true
-        loop.schedule(after: .milliseconds(1)) { [unowned self] in
+        context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
             readsLater = false
             readOn()
         }
@@ -114,12 +160,14 @@ extension NodeServer {
 
     /// Takes a session out of the rounds for a moment, or they would spin on it.
     private func suspend(_ session: RouterSession) {
-        loop.schedule(after: .milliseconds(2)) { [unowned self] in unreadSessions.append(session) }
+        context.loop.schedule(after: .milliseconds(2)) { [unowned self] in
+            unreadSessions.append(session)
+        }
     }
 
     /// Reads frames that wait. Has a share of its own: else other work of each turn could use it up before.
-    func readOn() {
-        let end = now + Self.engineShare
+    private func readOn() {
+        let end = now + TurnShares.engineShare
         repeat { readRound(until: end) } while !unreadSessions.isEmpty && now <= end
         if !unreadSessions.isEmpty { readLater() }
     }

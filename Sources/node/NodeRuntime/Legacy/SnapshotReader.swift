@@ -62,7 +62,7 @@ final class SnapshotReader {
         records = StorageLayout.records(store.id)
         cursor = records.start
         planScan()
-        store.readers.append(.passUnretained(self))
+        store.readers.add(self)
     }
 
     deinit {
@@ -116,7 +116,7 @@ final class SnapshotReader {
 
     private func settle() {
         isSettled = true
-        store.readers.removeAll { $0.toOpaque() == Unmanaged.passUnretained(self).toOpaque() }
+        store.readers.remove(self)
         clearedSince = []
         if !hasAdvanced { changed = UnsentKeys() }
     }
@@ -254,6 +254,27 @@ final class SnapshotReader {
         }
         progressBytes += bytes
         return bytes
+    }
+}
+
+/// The readers that follow the batches of a store. They are not retained, so each removes itself before it ends.
+struct SnapshotReaders {
+    private var readers: [Unmanaged<SnapshotReader>] = []
+
+    var count: Int { readers.count }
+    var isEmpty: Bool { readers.isEmpty }
+
+    fileprivate mutating func add(_ reader: SnapshotReader) {
+        readers.append(.passUnretained(reader))
+    }
+
+    fileprivate mutating func remove(_ reader: SnapshotReader) {
+        readers.removeAll { $0.toOpaque() == Unmanaged.passUnretained(reader).toOpaque() }
+    }
+
+    /// A reader may remove itself during this call, which therefore must not be `mutating`.
+    func didCommit(_ changes: EngineChanges) {
+        for reader in readers { reader.takeUnretainedValue().note(changes) }
     }
 }
 

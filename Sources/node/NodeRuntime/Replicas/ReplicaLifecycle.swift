@@ -1,6 +1,6 @@
-// Removing a replica whose place in its group was taken by another, or whose group is dissolved.
+// Creating and removing replicas.
 //
-// Order: tombstone instead of catalog entry, in one batch -> engine durable -> removal in the log
+// Removal: tombstone instead of catalog entry, in one batch -> engine durable -> removal in the log
 // -> records deleted piece by piece. A crash before the engine was durable leaves the replica whole, and
 // the controller repeats; a crash behind it leaves a log without catalog entry, which recovery removes.
 
@@ -11,7 +11,128 @@ import ShardCore
 import StorageAPI
 import SystemdSupport
 
-extension NodeServer {
+/// Creates, recovers and removes the replicas of a node, in an order that survives a crash at any step.
+final class ReplicaLifecycle {
+    let context: NodeContext
+    let replicas: GroupReplicas
+    let disks: [Disk]
+    let changes: EngineChanges
+    let garbage: GarbageCollection
+    let backup: BackupAgent
+    private let controllers: ControllerLinks
+    private let observer: (any NodeObserver)?
+    let makeReplica: (Disk, ReplicaStore, RestoredState) -> GroupReplica
+    var rollbackGuard = RollbackGuard()
+    /// The groups whose replica is being created or removed. Further commands for them are ignored.
+    private var creating: [GroupID] = []
+
+    init(
+        _ context: NodeContext, replicas: GroupReplicas, disks: [Disk], changes: EngineChanges,
+        garbage: GarbageCollection, backup: BackupAgent, controllers: ControllerLinks,
+        observer: (any NodeObserver)?,
+        makeReplica: @escaping (Disk, ReplicaStore, RestoredState) -> GroupReplica
+    ) {
+        self.context = context
+        self.replicas = replicas
+        self.disks = disks
+        self.changes = changes
+        self.garbage = garbage
+        self.backup = backup
+        self.controllers = controllers
+        self.observer = observer
+        self.makeReplica = makeReplica
+    }
+
+    // MARK: Creating
+
+    /// A replica of a new group, whose members are known from the start.
+    func createReplica(_ group: Group, _ id: ReplicaID, _ waiter: Waiter) {
+        guard let placement = group.placements.first(where: { $0.replica == id }) else {
+            controllers.finish(
+                waiter, error: DatabaseError(.refused, "replica \(id) is not assigned to this node")
+            )
+            return
+        }
+        // To log and engine a replica that follows no leader is a group of its own.
+        let members = group.isLed ? group.placements : [placement]
+        create(group, placement, Membership(voters: members.map { Member($0) }), waiter)
+    }
+
+    /// Engine first, then log, each durable, then the replica exists. A crash in between leaves
+    /// something that recovery discards and the controller's repetition replaces.
+    func create(
+        _ group: Group, _ placement: Placement, _ membership: Membership, _ waiter: Waiter
+    ) {
+        let id = placement.replica
+        if let present = replicas[group.id] {
+            guard present.id == id || !present.isFailed else {
+                // The new one takes its place; the controller repeats.
+                return giveWay(present)
+            }
+            controllers.finish(
+                waiter,
+                error: present.id == id
+                    ? nil
+                    : DatabaseError(
+                        .refused, "group \(group.id) already has replica \(present.id) on this node"
+                    ))
+            return
+        }
+        guard !creating.contains(group.id) else { return }
+        guard placement.node == context.cluster.node,
+            context.settings.dataDirectories.indices.contains(Int(placement.disk))
+        else {
+            controllers.finish(
+                waiter, error: DatabaseError(.refused, "replica \(id) is not assigned to this node")
+            )
+            return
+        }
+        guard let disk = disks.first(where: { $0.index == Int(placement.disk) }),
+            disk.failure == nil
+        else {
+            let path = context.settings.dataDirectories[Int(placement.disk)]
+            controllers.finish(waiter, error: DatabaseError(.storageFailed, "disk \(path) failed"))
+            return
+        }
+        guard !wasRemoved(group.id, id) else {
+            controllers.finish(
+                waiter,
+                error: DatabaseError(
+                    .fenced, "replica \(id) of group \(group.id) was removed from this node"))
+            return
+        }
+        let engine = disk.engine(group.engine)
+        let storeID = disk.allocateStore()
+        let store = ReplicaStore(
+            group.id, id, StoreContents(id: storeID, state: GroupState(membership: membership)),
+            in: engine, group.engine, changes: changes,
+            ranges: group.isLed ? nil : RangeStore(storeID, in: engine))
+        do throws(DatabaseError) {
+            try store.create()
+        } catch {
+            return disk.report(error)
+        }
+        creating.append(group.id)
+        let replica = makeReplica(
+            disk, store,
+            RestoredState(
+                hardState: HardState(), applied: LogPosition(), membership: membership,
+                entries: [], compacted: LogPosition()))
+        disk.checkpoint(store.engine) { [unowned self] in
+            disk.stageCreation(group.id, id) { [unowned self] in
+                creating.removeAll { $0 == group.id }
+                replicas.add(replica)
+                replica.didRegister()
+                observer?.didCreate(replica)
+                context.log.notice(
+                    "replica created", [LogField("group", group.id), LogField("replica", id)])
+                controllers.finish(waiter, error: nil)
+            }
+        }
+    }
+
+    // MARK: Removing
+
     func remove(
         _ group: GroupID, _ id: ReplicaID, because reason: String, _ waiter: Waiter
     ) {
@@ -23,7 +144,7 @@ extension NodeServer {
             return
         }
         guard replica.disk.failure == nil else {
-            finishCommand(
+            controllers.finish(
                 waiter,
                 error: DatabaseError(
                     .storageFailed,
@@ -35,14 +156,14 @@ extension NodeServer {
         // is still to be answered. The controller repeats. One that is alone has nobody to wait for.
         guard !replica.isLeader || replica.isFailed || replica.core.membership.all.count == 1
         else {
-            finishCommand(
+            controllers.finish(
                 waiter,
                 error: DatabaseError(
                     .refused, "cannot remove the replica: it is still the leader of its group"))
             return
         }
         guard !replica.handovers.delaysRemoval() else {
-            return finishCommand(
+            return controllers.finish(
                 waiter,
                 error: DatabaseError(
                     .refused, "cannot remove the replica yet: it is handing over a shard"))
@@ -50,7 +171,7 @@ extension NodeServer {
         observer?.willRemove(replica)
         let store = replica.store
         var ranges = [StorageLayout.range(store.id)] + store.garbage
-        for case let received? in [replica.snapshotReceiver?.store, replica.fills.store] {
+        for case let received? in [replica.pushedSnapshots?.store, replica.fills.store] {
             ranges.append(StorageLayout.range(received))
         }
         let rest = RemovedReplica(
@@ -63,9 +184,8 @@ extension NodeServer {
             return replica.disk.report(error)
         }
         creating.append(group)
-        replicas.remove(group)
-        self.ranges.remove(id)
-        capture?.forget(replica.backedUpGroup)
+        replicas.remove(replica)
+        backup.didRemove(replica)
         replica.end(DatabaseError(.unavailable, "this replica of group \(group) was replaced"))
         replica.disk.makeRoomForDeletion()
         replica.disk.checkpoint(store.engine) { [unowned self] in
@@ -74,15 +194,15 @@ extension NodeServer {
             creating.removeAll { $0 == group }
             replica.fills.didRemoveReplica()
             garbage.add(rest)
-            log.notice(
+            context.log.notice(
                 "replica removed",
                 [
                     LogField("group", group), LogField("replica", id),
                     LogField("reason", reason),
                 ])
-            finishCommand(waiter, error: nil)
+            controllers.finish(waiter, error: nil)
         }
-        controllers.reportSoon()
+        context.reportSoon()
     }
 
     /// The group went on without it, but may still need its data: it stays as it is and takes no part in
@@ -91,25 +211,24 @@ extension NodeServer {
         _ group: GroupID, _ id: ReplicaID, because reason: String, _ waiter: Waiter
     ) {
         if let replica = replicas[group], replica.id == id, !replica.isFailed {
-            log.warning(
+            context.log.warning(
                 "obsolete replica stopped, its data kept on disk",
                 [LogField("group", group), LogField("replica", id), LogField("reason", reason)])
             replica.setAside()
-            controllers.reportSoon()
+            context.reportSoon()
         }
-        finishCommand(waiter, error: nil)
+        controllers.finish(waiter, error: nil)
     }
 
     /// A replica that stopped makes room for its successor on this node.
-    func giveWay(_ replica: GroupReplica) {
+    private func giveWay(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
             return remove(
                 replica.group, replica.id, because: "the replica is being recreated", .noOne)
         }
         // Should its disk come back after a restart.
-        replicas.remove(replica.group)
-        ranges.remove(replica.id)
-        capture?.forget(replica.backedUpGroup)
+        replicas.remove(replica)
+        backup.didRemove(replica)
         bury(replica.group, replica.id, .noOne)
     }
 
@@ -118,11 +237,11 @@ extension NodeServer {
     private func bury(_ group: GroupID, _ id: ReplicaID, _ waiter: Waiter) {
         let healthy = disks.filter { $0.failure == nil }
         guard !healthy.isEmpty else {
-            return finishCommand(
+            return controllers.finish(
                 waiter, error: DatabaseError(.storageFailed, "every disk of the node failed"))
         }
         let lacking = healthy.filter { !$0.hasTombstone(group, id) }
-        guard !lacking.isEmpty else { return finishCommand(waiter, error: nil) }
+        guard !lacking.isEmpty else { return controllers.finish(waiter, error: nil) }
         var left = lacking.count
         for disk in lacking {
             let rest = RemovedReplica(
@@ -136,7 +255,7 @@ extension NodeServer {
             }
             disk.checkpoint(rest.engine) { [unowned self] in
                 left -= 1
-                if left == 0 { finishCommand(waiter, error: nil) }
+                if left == 0 { controllers.finish(waiter, error: nil) }
             }
         }
     }

@@ -6,7 +6,7 @@ import NodeCore
 import ShardCore
 import Threads
 
-extension NodeServer {
+extension RequestIntake {
     /// Returns the sessions of which the loop has to read in this round. Others that have more go behind those that wait.
     func answerInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession] {
         // What a lane has left is read before it looks again.
@@ -31,7 +31,7 @@ extension NodeServer {
     private func runLanes(of sessions: [RouterSession], from began: Instant, until end: Instant)
         -> [ReadLane.Outcome?]
     {
-        let clock = versionTime
+        let clock = context.versionTime
         let helpers = lanePace.helpers(for: sessions.map(\.unread.byteCount), at: began)
         var outcomes = [ReadLane.Outcome?](repeating: nil, count: sessions.count)
         let waited = outcomes.withUnsafeMutableBufferPointer { buffer in
@@ -49,7 +49,7 @@ extension NodeServer {
     private func runLane(of session: RouterSession, at now: Instant, clock: UInt64)
         -> ReadLane.Outcome
     {
-        let (postponed, unconfirmed) = (session.postponed, unconfirmed)
+        let (postponed, unconfirmed) = (session.postponed, responder.unconfirmed)
         let timing = costs.scale(forBytes: session.unread.byteCount).map {
             ReadLane.Timing(
                 waiter: Waiter(slot: session.slot, generation: session.generation, token: 0),
@@ -76,12 +76,12 @@ extension NodeServer {
         for (received, count) in outcome.frames {
             let waiter = Waiter(
                 slot: session.slot, generation: session.generation, token: 0, received: received)
-            metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
-            times.note(waiter, .ok, count: count)
+            context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
+            context.times.note(waiter, .ok, count: count)
         }
         for (group, reads) in outcome.tallies { replicas[group]?.count(reads) }
-        metrics.gets.increment(by: UInt64(outcome.yield.answered))
-        metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
+        context.metrics.gets.increment(by: UInt64(outcome.yield.answered))
+        context.metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
         lanePace.didSift(outcome.yield, at: began)
     }
 }

@@ -19,11 +19,15 @@ final class SnapshotSender {
     static let silenceMax = Nanoseconds.seconds(20)
     static let repeatAfter = Nanoseconds.seconds(1)
     /// For reading one chunk.
-    private static let readingMax = Nanoseconds(NodeServer.engineShare.count / UInt64(window))
+    private static let readingMax = Nanoseconds(TurnShares.engineShare.count / UInt64(window))
 
     let snapshot: UInt64
     let target: ReplicaID
-    private unowned let replica: GroupReplica
+    private unowned let replica: any PushedSnapshotHost
+    private let context: NodeContext
+    private let isHeld: () -> Bool
+    /// Receives the reason of a failure, or nil when the follower has the snapshot.
+    private let didEnd: (SnapshotSender, String?) -> Void
     private let reader: SnapshotReader
     /// `Backlog.appliedBytes` when the last chunk was read.
     private var appliedBytes: Int
@@ -37,17 +41,20 @@ final class SnapshotSender {
     private var strainThere: UInt32 = 0
     private(set) var sentBytes = 0
 
-    init(replica: GroupReplica, target: ReplicaID) throws(DatabaseError) {
-        self.replica = replica
+    init(
+        from replica: any PushedSnapshotHost, to target: ReplicaID, _ context: NodeContext,
+        isHeld: @escaping () -> Bool, didEnd: @escaping (SnapshotSender, String?) -> Void
+    ) throws(DatabaseError) {
+        (self.replica, self.context, self.isHeld, self.didEnd) = (replica, context, isHeld, didEnd)
         self.target = target
         var bounds = SnapshotReader.Bounds()
         bounds.loggedBytesMax = min(
-            bounds.loggedBytesMax, replica.node.limits.tuning.retainedBytesMax)
+            bounds.loggedBytesMax, context.limits.tuning.retainedBytesMax)
         reader = try SnapshotReader(replica.store, bounds)
         appliedBytes = replica.backlog.appliedBytes
-        snapshot = replica.node.random.next()
-        lastHeard = replica.node.now
-        timer = replica.node.loop.schedule(
+        snapshot = context.random.next()
+        lastHeard = context.now
+        timer = context.loop.schedule(
             after: Self.repeatAfter, repeating: Self.repeatAfter
         ) { [unowned self] in repeatOrGiveUp() }
     }
@@ -64,7 +71,7 @@ final class SnapshotSender {
     }
 
     /// The first chunk goes in any case, so that the follower has a snapshot to keep.
-    private var isPaused: Bool { nextSequence > 0 && replica.fills.isHeld(target) }
+    private var isPaused: Bool { nextSequence > 0 && isHeld() }
 
     /// Reads and sends, as the disk's scheduler allows, until the window is full.
     func pump() {
@@ -84,25 +91,23 @@ final class SnapshotSender {
             send(chunk)
             pump()
         } catch {
-            replica.snapshotEnded(self, failure: error.message)
+            didEnd(self, error.message)
             replica.disk.report(error)
         }
     }
 
     func receive(_ ack: SnapshotAck) {
-        lastHeard = replica.node.now
+        lastHeard = context.now
         strainThere = ack.strain
         guard !ack.isRefused else {
-            replica.snapshotEnded(
-                self,
-                failure: "the follower has restarted, dropped the snapshot or no longer needs it")
+            didEnd(self, "the follower has restarted, dropped the snapshot or no longer needs it")
             return
         }
         reader.learn(mayAdvance: ack.mayAdvance)
         replica.step(.snapshotAdvanced(to: target, index: position.index))
         unacknowledged.removeAll { $0.sequence < ack.next }
         if isRead, unacknowledged.isEmpty {
-            replica.snapshotEnded(self, failure: nil)
+            didEnd(self, nil)
         } else {
             pump()
         }
@@ -111,15 +116,14 @@ final class SnapshotSender {
     private func readChunk(
         bytesMax: Int
     ) throws(DatabaseError) -> (SnapshotChunk, pacedBytes: Int) {
-        let node = replica.node
-        let end = node.now + Self.readingMax
+        let end = context.now + Self.readingMax
         reader.didLog(bytes: replica.backlog.appliedBytes - appliedBytes)
         appliedBytes = replica.backlog.appliedBytes
-        let (piece, pacedBytes) = try reader.read(bytesMax: bytesMax) { node.now > end }
+        let (piece, pacedBytes) = try reader.read(bytesMax: bytesMax) { context.now > end }
         isRead = piece.isLast
         let bytes = piece.byteCount
         sentBytes += bytes
-        node.metrics.snapshotBytesSent.increment(by: UInt64(bytes))
+        context.metrics.snapshotBytesSent.increment(by: UInt64(bytes))
         defer { nextSequence += 1 }
         return (chunk(nextSequence, piece), pacedBytes)
     }
@@ -133,44 +137,20 @@ final class SnapshotSender {
 
     private func send(_ chunk: SnapshotChunk) {
         guard let node = replica.nodeOf(target) else { return }
-        replica.node.peers.send(.snapshotChunk, to: node) { chunk.encode(into: &$0) }
+        context.peers.send(.snapshotChunk, to: node) { chunk.encode(into: &$0) }
     }
 
     private func repeatOrGiveUp() {
-        if replica.node.now - lastHeard > Self.silenceMax {
-            replica.snapshotEnded(self, failure: "the follower does not respond")
+        if context.now - lastHeard > Self.silenceMax {
+            didEnd(self, "the follower does not respond")
         } else if reader.isSettled, !isRead, position.index < replica.core.compacted.index {
-            replica.snapshotEnded(self, failure: "the follower cannot keep up with the write rate")
-        } else if replica.node.now - lastHeard >= Self.repeatAfter {
+            didEnd(self, "the follower cannot keep up with the write rate")
+        } else if context.now - lastHeard >= Self.repeatAfter {
             for chunk in unacknowledged { send(chunk) }
             // During a pause. The follower ignores a chunk that is out of sequence, but answers and keeps what it has.
             if unacknowledged.isEmpty, nextSequence > 0 {
                 send(chunk(nextSequence + 1, SnapshotPiece()))
             }
         }
-    }
-}
-
-extension GroupReplica {
-    func pushSnapshot(to target: ReplicaID) {
-        do throws(DatabaseError) {
-            let sender = try SnapshotSender(replica: self, target: target)
-            snapshotSenders[target] = sender
-            logSnapshotStart(to: target, at: sender.position.index)
-            sender.pump()
-        } catch {
-            disk.report(error)
-            // The core asks for another one after the next heartbeat.
-            step(.snapshotSent(to: target, position: store.state.applied, succeeded: false))
-        }
-    }
-
-    func snapshotEnded(_ sender: SnapshotSender, failure: String?) {
-        guard snapshotSenders[sender.target] === sender else { return }
-        snapshotSenders[sender.target] = nil
-        sender.cancel()
-        snapshotEnded(
-            to: sender.target, at: sender.position, bytes: UInt64(sender.sentBytes),
-            failure: failure)
     }
 }

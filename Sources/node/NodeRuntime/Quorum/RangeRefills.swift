@@ -38,28 +38,36 @@ final class RangeRefills {
     /// Owners are named that keep a shard waiting for so long.
     private static let silenceMax = Nanoseconds.seconds(5)
 
-    private unowned let node: NodeServer
+    /// Delivers a request to a replica on this node or on the given one.
+    var sendRequest: (QuorumRequest, NodeID?) -> Void = { _, _ in }
+    private let context: NodeContext
+    private let replicas: GroupReplicas
+    private let restores: ArchiveReads
     private var works = SortedRecords<ShardID, Work>()
     /// By number. For look-up only.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber = RangeRefills.firstNumber
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext, replicas: GroupReplicas, restores: ArchiveReads) {
+        self.context = context
+        self.replicas = replicas
+        self.restores = restores
+    }
 
     /// `NodeCommand.Action.refill`.
     func goOn(
         with shard: ShardID, _ replica: ReplicaID, from records: ArchivedRecords,
         awaited: [ReplicaID]
     ) -> DatabaseError? {
-        guard let held = node.ranges[replica]?.store.ranges?[shard], held.isMember else {
+        guard let held = replicas[owner: replica]?.store.ranges?[shard], held.isMember else {
             return DatabaseError(.unavailable, "replica \(replica) does not hold shard \(shard)")
         }
         var work = Work(
             refill: RangeRefill(of: held.shard.range), shard: shard, replica: replica,
-            records: records, movedAt: node.now)
+            records: records, movedAt: context.now)
         if let known = works[shard], known.replica == replica { work = known }
         if let progress = held.core.refilled { work.refill.resume(after: progress) }
-        (work.awaited, work.until) = (awaited, node.now + NodeCommand.holdTime)
+        (work.awaited, work.until) = (awaited, context.now + NodeCommand.holdTime)
         works.set(work, for: shard)
         step(shard)
         return nil
@@ -67,7 +75,7 @@ final class RangeRefills {
 
     /// Called every second.
     func tick() {
-        let now = node.now
+        let now = context.now
         sent = sent.filter { now - $0.value.at < Self.answerTime }
         for work in works.elements {
             // One that is paused keeps its place.
@@ -78,8 +86,7 @@ final class RangeRefills {
         stepAll()
     }
 
-    /// What was read.
-    func take(_ chunk: ArchivedShard.Chunk, of shard: ShardID) {
+    private func didRead(_ chunk: ArchivedShard.Chunk, of shard: ShardID) {
         guard var work = works[shard], let (replica, held) = holding(work) else { return }
         do throws(DatabaseError) {
             var entries: [RecordPage.Entry] = []
@@ -107,7 +114,7 @@ final class RangeRefills {
         guard answer.number > Self.firstNumber else { return false }
         guard let asked = sent.removeValue(forKey: answer.number) else { return true }
         if let work = works[asked.shard] {
-            node.ranges[work.replica]?.disk.scheduler.observe(peerStrain: UInt32(answer.strain))
+            replicas[owner: work.replica]?.disk.scheduler.observe(peerStrain: UInt32(answer.strain))
         }
         switch answer.content {
         case .key(.stored): break
@@ -126,7 +133,7 @@ final class RangeRefills {
     // MARK: Steps
 
     private func holding(_ work: Work) -> (replica: GroupReplica, held: HeldRange)? {
-        guard let replica = node.ranges[work.replica], !replica.isFailed,
+        guard let replica = replicas[owner: work.replica], !replica.isFailed,
             let held = replica.store.ranges?[work.shard], held.isMember
         else { return nil }
         return (replica, held)
@@ -137,7 +144,7 @@ final class RangeRefills {
     }
 
     private func step(_ shard: ShardID, isGranted: Bool = false) {
-        let now = node.now
+        let now = context.now
         guard var work = works[shard], now < work.until, let (replica, held) = holding(work)
         else { return }
         let before = work.refill.cursor
@@ -145,7 +152,7 @@ final class RangeRefills {
         if work.refill.cursor != before { work.movedAt = now }
         let due = work.refill.due(in: held.placement, now: now)
         works.set(work, for: shard)
-        guard let progress = work.refill.progress else { return node.controllers.reportSoon() }
+        guard let progress = work.refill.progress else { return context.reportSoon() }
         if let due { send(due.entries, after: progress, to: due.owners, held) }
         guard work.refill.wanted != nil, work.damage.isEmpty, replica.disk.lackOfSpareRoom == nil,
             let owned = replica.store.state.shards[shard]
@@ -155,29 +162,30 @@ final class RangeRefills {
             return requestStep(of: work, from: scheduler)
         }
         let chunkBytes = IOGrant(rate: scheduler.rate(of: .move)).chunkBytes
-        node.restores.ask(
+        restores.ask(
             work.records, for: owned, of: replica.group, from: progress.cursor,
-            bytesMax: min(UInt32(chunkBytes), Self.pageBytesMax), token: 0)
+            bytesMax: min(UInt32(chunkBytes), Self.pageBytesMax)
+        ) { [weak self] in self?.didRead($0, of: shard) }
     }
 
     private func send(
         _ entries: [RecordPage.Entry], after progress: RefillProgress, to owners: [ReplicaID],
         _ held: HeldRange
     ) {
-        let places = node.cluster.map.groups[held.shard.group]?.placements ?? []
+        let places = context.cluster.map.groups[held.shard.group]?.placements ?? []
         let content: QuorumRequest.Content =
-            node.level >= .bulkTransfers ? .refill(entries, after: progress) : .copies(entries)
+            context.level >= .bulkTransfers ? .refill(entries, after: progress) : .copies(entries)
         for owner in owners {
             lastNumber += 1
             sent[lastNumber] = Sent(
                 shard: held.shard.id, start: progress.cursor, replica: owner,
                 epoch: held.placement.epoch,
-                at: node.now)
-            node.send(
+                at: context.now)
+            sendRequest(
                 QuorumRequest(
                     number: lastNumber, replica: owner, shard: held.shard.id,
                     epoch: held.placement.epoch, content: content),
-                to: places.first { $0.replica == owner }?.node)
+                places.first { $0.replica == owner }?.node)
         }
     }
 
@@ -201,7 +209,7 @@ final class RangeRefills {
 
     var reports: [CopyReport] {
         works.elements.compactMap { work in
-            guard node.now < work.until, let (replica, held) = holding(work) else { return nil }
+            guard context.now < work.until, let (replica, held) = holding(work) else { return nil }
             var report = CopyReport(
                 shard: work.shard, epoch: held.shard.epoch, isWhole: work.refill.cursor == nil,
                 bytes: work.refill.bytes, records: work.refill.records,
@@ -210,13 +218,13 @@ final class RangeRefills {
             let lacking = work.refill.lacking(in: held.placement)
             if !work.damage.isEmpty {
                 report.problem = work.damage
-            } else if !lacking.isEmpty, node.now - work.movedAt >= Self.silenceMax {
+            } else if !lacking.isEmpty, context.now - work.movedAt >= Self.silenceMax {
                 report.problem =
                     "replicas of group \(replica.group) rejected the restored records: replica "
                     + lacking.map { "\($0)" }.joined(separator: ", ")
             } else {
                 report.problem =
-                    replica.disk.lackOfSpareRoom ?? node.restores.problem(of: work.shard)
+                    replica.disk.lackOfSpareRoom ?? restores.problem(of: work.shard)
             }
             return report
         }

@@ -8,9 +8,9 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 
-extension NodeServer {
+extension RequestIntake {
     /// Keys in one round at least: a few for each thread, so that they end at about the same time.
-    var readAheadMin: Int { max(64, 4 * settings.readThreads) }
+    var readAheadMin: Int { max(64, 4 * context.settings.readThreads) }
 
     func readAheadCount(of engine: any StorageEngine) -> Int {
         max(readAheadMin, engine.readAheadCount)
@@ -22,7 +22,7 @@ extension NodeServer {
     var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
 
     func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
-        metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
+        context.metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
     }
 
     /// For the first unread requests of the sessions, in equal parts. Returns for how many of each.
@@ -63,7 +63,8 @@ extension NodeServer {
         }
         guard isLed else {
             let request = try QuorumRequest(from: &reader)
-            guard let replica = ranges[request.replica], let place = place(of: replica) else {
+            guard let replica = replicas[owner: request.replica], let place = place(of: replica)
+            else {
                 return nil
             }
             replica.store.addKeysRead(taking: request, to: &rounds[place].wanted)
@@ -109,7 +110,7 @@ extension GroupReplica {
                     steps += 1
                 }
             }
-            steps = max(steps, entry.payload.count / NodeServer.stepBytes)
+            steps = max(steps, entry.payload.count / RequestIntake.stepBytes)
             guard wanted.endPart(if: { budget.admit(keys: $0, bytes: $1, steps: steps) }) else {
                 return
             }

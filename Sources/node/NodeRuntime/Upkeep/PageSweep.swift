@@ -13,17 +13,21 @@ import ShardCore
 import StorageAPI
 import ValueCore
 
-/// Owned by the loop. The shards of databases that this node leads take turns.
+/// Finds pages that no key refers to, and logs their deletion. The shards of databases that this node leads take turns.
 final class PageSweep {
-    private unowned let node: NodeServer
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
     private var progress = PageSweepProgress()
     private var isScheduled = false
 
-    init(_ node: NodeServer) { self.node = node }
+    init(_ context: NodeContext, replicas: any ReplicaLookup) {
+        self.context = context
+        self.replicas = replicas
+    }
 
     func step() {
-        guard !isScheduled, node.level >= .programs else { return }
-        progress.beginStep(at: node.now)
+        guard !isScheduled, context.level >= .programs else { return }
+        progress.beginStep(at: context.now)
         for (replica, owned) in shards() {
             guard let start = progress.enter(owned.shard.id) else { continue }
             do throws(DatabaseError) {
@@ -39,16 +43,16 @@ final class PageSweep {
     private func scheduleIfBusy() {
         guard let delay = progress.delayOfNextStep else { return }
         isScheduled = true
-        node.loop.schedule(after: delay) { [weak self] in
+        context.loop.schedule(after: delay) { [weak self] in
             self?.isScheduled = false
             self?.step()
         }
     }
 
-    private func shards() -> [(GroupReplica, OwnedShard)] {
-        let tables = node.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id)
+    private func shards() -> [(any HostedReplica, OwnedShard)] {
+        let tables = context.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id)
         guard !tables.isEmpty else { return [] }
-        return node.replicas.elements
+        return replicas.all
             .filter { $0.isLed && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot }
             .flatMap { replica in
                 replica.store.state.shards.elements
@@ -61,13 +65,13 @@ final class PageSweep {
     }
 
     /// False if the step has ended before the shard.
-    private func sweep(_ owned: OwnedShard, of replica: GroupReplica, from start: Bytes)
+    private func sweep(_ owned: OwnedShard, of replica: any HostedReplica, from start: Bytes)
         throws(DatabaseError) -> Bool
     {
         for var range in owned.reservedRanges {
             if compareBytes(range.start, start) < 0 { range.start = start }
             while !range.isEmpty {
-                guard !progress.isStepOver(at: node.now) else { return false }
+                guard !progress.isStepOver(at: context.now) else { return false }
                 range.start = try visitFirst(in: range, owned, replica) ?? range.end!
                 progress.didSeek(continuingAt: range.start)
             }
@@ -76,7 +80,7 @@ final class PageSweep {
     }
 
     /// Checks the first collection in the range. Returns the routed key to continue at; nil if there is none.
-    private func visitFirst(in range: KeyRange, _ owned: OwnedShard, _ replica: GroupReplica)
+    private func visitFirst(in range: KeyRange, _ owned: OwnedShard, _ replica: any HostedReplica)
         throws(DatabaseError) -> Bytes?
     {
         let (first, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
@@ -99,9 +103,7 @@ final class PageSweep {
                     group: replica.group, shard: owned.shard.id, epoch: owned.shard.epoch,
                     code: .delete, key: $0, value: UnsafeRawBufferPointer(start: nil, count: 0))
             }
-            try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
-                try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
-            }
+            try replica.enqueue(unawaited: writer.bytes)
             progress.didDelete()
         }
         return rest ?? pages.end

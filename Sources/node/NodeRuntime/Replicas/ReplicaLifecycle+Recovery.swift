@@ -9,11 +9,11 @@ import StorageAPI
 import SystemdSupport
 import Threads
 
-extension NodeServer {
+extension ReplicaLifecycle {
     /// Brings back every replica that both the log and an engine's catalog know. A replica known to
     /// one alone was being created or removed when the node died; the controller repeats that.
     func recoverReplicas() throws(DatabaseError) {
-        var found: [(replica: GroupReplica, source: SpanSource)] = []
+        var found: [(replica: any HostedReplica, source: SpanSource)] = []
         for disk in disks {
             do throws(DatabaseError) {
                 try recoverReplicas(on: disk, &found)
@@ -22,17 +22,17 @@ extension NodeServer {
                 disk.fail(error)
             }
         }
-        recoverChanges(found.filter { $0.replica.disk.failure == nil })
+        backup.recover(found.filter { $0.replica.disk.failure == nil })
     }
 
     /// What they are found to owe outlasts this process, and the controller that remembers it.
     func remindReplicas(_ reminders: Reminders) {
-        for replica in ranges.all { rollbackGuard.verify(replica, with: reminders) }
+        for replica in replicas.owners { rollbackGuard.verify(replica, with: reminders) }
         for replica in replicas.elements where replica.isLed {
             let before = replica.core.owed
             replica.step(reminders.event(for: replica.id))
             guard let owed = replica.core.owed, owed != before else { continue }
-            log.error(
+            context.log.error(
                 "the disk was rolled back to an older state: the replica will catch up from its peers",
                 [
                     LogField("group", replica.group), LogField("path", replica.disk.path),
@@ -49,7 +49,7 @@ extension NodeServer {
     }
 
     private func recoverReplicas(
-        on disk: Disk, _ found: inout [(replica: GroupReplica, source: SpanSource)]
+        on disk: Disk, _ found: inout [(replica: any HostedReplica, source: SpanSource)]
     ) throws(DatabaseError) {
         var stores: [(group: GroupID, replica: ReplicaID, store: StoreID, kind: EngineKind)] = []
         var fills: [StoreID: (store: StoreID, progress: FillProgress)] = [:]
@@ -93,9 +93,12 @@ extension NodeServer {
                 continue
             }
             let replica = try recover(recovered, on: disk, store: entry.store, kind: entry.kind)
-            add(replica)
+            replicas.add(replica)
+            replica.didRegister()
             replica.fills.recover(fills[entry.store])
-            if capture != nil { found.append((replica, SpanSource(recovered, replica.store))) }
+            if backup.capture != nil {
+                found.append((replica, SpanSource(recovered, replica.store)))
+            }
         }
     }
 
@@ -107,7 +110,7 @@ extension NodeServer {
         guard recovered.hardState != HardState() || recovered.last != LogPosition(),
             !wasRemoved(recovered.group, recovered.replica)
         else { return }
-        log.error(
+        context.log.error(
             "a replica is missing: the storage engine was restored from a copy that does not contain it",
             [LogField("group", recovered.group), LogField("path", disk.path)],
             event: .replicaStopped)
@@ -128,7 +131,7 @@ extension NodeServer {
         for store in stores { disk.reserveStores(through: store) }
         let strays = stores.filter { !known.contains($0) }
         for store in strays {
-            log.notice(
+            context.log.notice(
                 "deleting orphaned data that belongs to no replica",
                 [LogField("path", disk.path), LogField("store", store)])
         }
@@ -167,7 +170,7 @@ extension NodeServer {
             obstacle =
                 "its storage engine is older than its log, and no other replica has the missing writes"
         case .engineBehind:
-            log.error(
+            context.log.error(
                 "the storage engine is older than the log: the replica will catch up from its peers",
                 [
                     LogField("group", recovered.group), LogField("path", disk.path),
@@ -180,7 +183,7 @@ extension NodeServer {
             }
         case .logBehind where isAlone && store.ranges == nil:
             // Nobody else has more.
-            log.warning(
+            context.log.warning(
                 "the log is older than the storage engine: the replica resumes from the engine's state",
                 [LogField("group", recovered.group), LogField("path", disk.path)])
         case .logBehind:
@@ -193,8 +196,7 @@ extension NodeServer {
             restored.entries = []
             restored.compacted = applied
         }
-        let replica = GroupReplica(
-            node: self, disk: disk, store: store, restored: restored, seed: random.next(), now: now)
+        let replica = makeReplica(disk, store, restored)
         for range in store.garbage { disk.reserveStores(of: range) }
         if !store.garbage.isEmpty { garbage.add(replica) }
         if let obstacle {

@@ -11,18 +11,61 @@ import StorageAPI
 import Threads
 import WireProtocol
 
-extension NodeServer {
+/// The origin of a request.
+enum RangeRequester {
+    /// By the connection that it came in.
+    case router(Waiter)
+    case node(NodeID)
+    /// This node's own (`AntiEntropyWorkers`).
+    case keeper
+}
+
+/// Serves the requests to a node's replicas of quorum tables, and runs their anti-entropy and restores.
+final class QuorumService {
+    private struct Count: Hashable {
+        var replica: ReplicaID
+        var shard: ShardID
+        var compared: ComparedRange
+    }
+
+    let keepers: AntiEntropyWorkers
+    let refills: RangeRefills
+    private let context: NodeContext
+    private let replicas: GroupReplicas
+    private let sessions: RouterSessions
+    private let controllers: ControllerLinks
+    /// The requests that are in a log or on their way there, by the token of their waiter.
+    private var waiting: [UInt64: (asker: RangeRequester, number: UInt64)] = [:]
+    private var lastToken: UInt64 = 0
+    /// The comparisons that are being computed off the loop.
+    private var counts: Set<Count> = []
+    /// Responses to this node's own requests, which are delivered in the next turn.
+    private var ownAnswers: [QuorumAnswer] = []
+
+    init(
+        _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
+        controllers: ControllerLinks, sizes: ShardSurvey, restores: ArchiveReads
+    ) {
+        (self.context, self.replicas) = (context, replicas)
+        (self.sessions, self.controllers) = (sessions, controllers)
+        keepers = AntiEntropyWorkers(context, replicas: replicas, sizes: sizes)
+        refills = RangeRefills(context, replicas: replicas, restores: restores)
+        keepers.send = { [unowned self] in send($0, to: $1) }
+        refills.sendRequest = keepers.send
+    }
+
     // MARK: Requests
 
     /// What may change something goes through the replica's log, and is answered from there. The rest shows what is
     /// applied, and so durable.
     func ask(_ request: QuorumRequest, for asker: RangeRequester) {
-        guard let replica = ranges[request.replica], !replica.isFailed, replica.core.canPropose,
-            !refusesRequests, !isBusy(asker)
+        guard let replica = replicas[owner: request.replica], !replica.isFailed,
+            replica.core.canPropose,
+            !context.refusesRequests, !isBusy(asker)
         else { return answer(asker, request.number, .none, .key(.notTaken)) }
         let held = replica.store.ranges?[request.shard]
         if case .node(let peer) = asker, let held {
-            keepers.didHear(of: held, from: peer, at: self)
+            keepers.didHear(of: held, from: peer)
         }
         let epoch = held?.core.epoch ?? Epoch.none
         guard epoch == request.epoch else {
@@ -31,7 +74,7 @@ extension NodeServer {
         if case .router = asker, held?.isSubstitute == false { countLoad(request, in: replica) }
         do throws(DatabaseError) {
             guard request.content.mayChange else {
-                metrics.rangeReads.increment()
+                context.metrics.rangeReads.increment()
                 if let content = try replica.store.answer(request) {
                     answer(asker, request.number, epoch, content)
                 } else {
@@ -39,14 +82,17 @@ extension NodeServer {
                 }
                 return
             }
-            metrics.rangeWrites.increment()
-            if request.content.carriesPage { times.noteDisturbance(at: now) }
+            context.metrics.rangeWrites.increment()
+            if request.content.carriesPage { context.times.noteDisturbance(at: context.now) }
             if let refusal = lackOfRoom(for: request, in: replica) {
                 return answer(asker, request.number, epoch, .key(refusal))
             }
             let step = RangeStep(
                 shard: request.shard, epoch: request.epoch, .request(request.content))
-            try propose(step, in: replica, ranges.wait(asker, request.number))
+            lastToken += 1
+            waiting[lastToken] = (asker, request.number)
+            try propose(
+                step, in: replica, Waiter(slot: Waiter.rangeSlot, generation: 0, token: lastToken))
         } catch {
             if error.fault != nil { replica.disk.report(error) }
             answer(asker, request.number, epoch, .key(.notTaken))
@@ -57,7 +103,8 @@ extension NodeServer {
     private func lackOfRoom(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
         guard request.content.needsRoom else { return nil }
         if replica.store.ranges?[request.shard]?.isSubstitute == true {
-            let isFull = replica.disk.lackOfRoom != nil || keepers.hintBytes >= settings.hintsBytes
+            let isFull =
+                replica.disk.lackOfRoom != nil || keepers.hintBytes >= context.settings.hintsBytes
             return isFull ? .notTaken : nil
         }
         if case .key(_, .store(_, isNew: false)) = request.content, !replica.disk.isSpent {
@@ -96,7 +143,7 @@ extension NodeServer {
                 try replica.enqueue(bytes, keyHash: nil, waiter: waiter)
             }
         } catch {
-            _ = ranges.take(waiter)
+            _ = removeWaiting(waiter)
             throw error
         }
     }
@@ -115,11 +162,11 @@ extension NodeServer {
             let held = replica.store.ranges?[request.shard]
         else { return }
         // It is asked again each second until one is answered: a scan for each would never catch up.
-        let question = RangeRequests.Count(
+        let question = Count(
             replica: replica.id, shard: request.shard, compared: compared)
-        guard ranges.counts.insert(question).inserted else { return }
+        guard counts.insert(question).inserted else { return }
         count(compared, of: held, in: replica) { [unowned self] parts in
-            ranges.counts.remove(question)
+            counts.remove(question)
             if let parts { answer(asker, request.number, request.epoch, .parts(parts)) }
         }
     }
@@ -133,7 +180,7 @@ extension NodeServer {
         let conflicts = held.terms.conflicts
         do throws(DatabaseError) {
             let view = try replica.store.engine.snapshot()
-            surveys.fetch(on: replica.disk.surveyor) {
+            context.jobs.fetch(on: replica.disk.surveyor) {
                 defer { view.release() }
                 return Self.parts(of: compared, in: view, stored, conflicts)
             } then: { parts in
@@ -173,12 +220,12 @@ extension NodeServer {
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
         _ terms: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
     ) {
-        guard let replica = ranges[id], !replica.isFailed else {
-            return finishCommand(
+        guard let replica = replicas[owner: id], !replica.isFailed else {
+            return controllers.finish(
                 waiter, error: DatabaseError(.refused, "replica \(id) is not on this node"))
         }
         guard replica.core.canPropose else {
-            return finishCommand(
+            return controllers.finish(
                 waiter,
                 error: DatabaseError(
                     .unavailable, "replica \(id) has just started and is not ready; retry shortly"))
@@ -189,7 +236,7 @@ extension NodeServer {
                 .hold(shard, partitioning, placement, terms, isFirst: isFirst))
             try propose(step, in: replica, waiter)
         } catch {
-            finishCommand(waiter, error: error)
+            controllers.finish(waiter, error: error)
         }
     }
 
@@ -197,7 +244,7 @@ extension NodeServer {
 
     /// `payload`: a `QuorumAnswer` whose number is not filled in.
     func answerRange(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
-        guard let (asker, number) = ranges.take(waiter) else { return }
+        guard let (asker, number) = removeWaiting(waiter) else { return }
         var reader = ByteReader(payload)
         guard let made = try? QuorumAnswer(from: &reader) else { return }
         answer(asker, number, made.epoch, made.content)
@@ -205,7 +252,7 @@ extension NodeServer {
 
     /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
     func answerRange(_ waiter: Waiter, error: DatabaseError) {
-        guard let (asker, number) = ranges.take(waiter), error.code != .unknownOutcome else {
+        guard let (asker, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
         }
         answer(asker, number, .none, .key(.notTaken))
@@ -215,49 +262,54 @@ extension NodeServer {
         _ asker: RangeRequester, _ number: UInt64, _ epoch: Epoch, _ content: QuorumAnswer.Content
     ) {
         let answer = QuorumAnswer(
-            number: number, epoch: epoch, strain: UInt8(clamping: times.strain), content: content)
+            number: number, epoch: epoch, strain: UInt8(clamping: context.times.strain),
+            content: content)
         switch asker {
         case .router(let waiter):
-            times.noteRange(cameAt: waiter.received)
+            context.times.noteRange(cameAt: waiter.received)
             sessions.session(of: waiter)?.respond(as: .quorumAnswers) { answer.encode(into: &$0) }
         case .node(let node):
-            peers.send(.quorumAnswers, to: node) { answer.encode(into: &$0) }
+            context.peers.send(.quorumAnswers, to: node) { answer.encode(into: &$0) }
         case .keeper:
             // Who asks is still at it.
-            if ranges.ownAnswers.isEmpty {
-                loop.schedule(after: .zero) { [unowned self] in takeOwnAnswers() }
+            if ownAnswers.isEmpty {
+                context.loop.schedule(after: .zero) { [unowned self] in takeOwnAnswers() }
             }
-            ranges.ownAnswers.append(answer)
+            ownAnswers.append(answer)
         }
     }
 
+    private func removeWaiting(_ waiter: Waiter) -> (asker: RangeRequester, number: UInt64)? {
+        waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
+    }
+
     private func takeOwnAnswers() {
-        let answers = ranges.ownAnswers
-        ranges.ownAnswers = []
+        let answers = ownAnswers
+        ownAnswers = []
         for answer in answers { receive(answer) }
     }
 
     /// To what this node has asked.
     func receive(_ answer: QuorumAnswer) {
-        if !refills.receive(answer) { keepers.receive(answer, at: self) }
+        if !refills.receive(answer) { keepers.receive(answer) }
     }
 
     /// Asks one of the replicas, here or elsewhere, for a keeper.
-    func send(_ request: QuorumRequest, to home: NodeID?) {
-        if ranges[request.replica] != nil {
+    private func send(_ request: QuorumRequest, to home: NodeID?) {
+        if replicas[owner: request.replica] != nil {
             ask(request, for: .keeper)
-        } else if let home, peers.isOpen(home) {
-            peers.send(.quorumRequests, to: home) { request.encode(into: &$0) }
+        } else if let home, context.peers.isOpen(home) {
+            context.peers.send(.quorumRequests, to: home) { request.encode(into: &$0) }
         } else {
             answer(.keeper, request.number, .none, .key(.notTaken))
         }
     }
 
-    // MARK: Upkeep
+    // MARK: Maintenance
 
     /// Called every tick.
-    func keepRanges() {
-        for replica in ranges.all where !replica.isFailed {
+    func tick(_ rollbackGuard: RollbackGuard) {
+        for replica in replicas.owners where !replica.isFailed {
             if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
                 replica.step(.nominate(replica.core.term.next()))
             }
@@ -269,7 +321,7 @@ extension NodeServer {
             }
             countNewPart(of: replica)
         }
-        keepers.tick(self)
+        keepers.tick()
     }
 
     private func countNewPart(of replica: GroupReplica) {

@@ -1,0 +1,168 @@
+// The node's part in the backup of the data (docs/internals/data-backup.md).
+
+import BackupCore
+import DataBackup
+import EventLoop
+import KVBase
+import NodeCore
+import ObjectStore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import SystemdSupport
+import Threads
+import WireProtocol
+
+/// Captures the changes that a node applies, and uploads them and base pages for the groups assigned to it.
+final class BackupAgent {
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    private let disks: [Disk]
+    private let changes: EngineChanges
+    private let memoryBytes: UInt64
+    /// Nil without a backup destination, and until the format version allows data backups.
+    private(set) var capture: ChangeCapture?
+    /// It is created by the first `tick` that finds a capture.
+    private(set) var pages: PageCopies?
+    private var watermarks: [GroupID: WatermarkSchedule] = [:]
+
+    init(
+        _ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk], changes: EngineChanges,
+        memoryBytes: UInt64
+    ) {
+        self.context = context
+        self.replicas = replicas
+        self.disks = disks
+        self.changes = changes
+        self.memoryBytes = memoryBytes
+    }
+
+    /// Starts to capture changes, if there is a destination and the format version allows it.
+    func open() {
+        guard capture == nil, context.level >= .dataBackup, let disk = disks.first else { return }
+        guard let place = context.settings.dataBackup else {
+            return disk.worker.submit { [path = disk.path] in ChangeSpool.clear(path) }
+        }
+        do throws(DatabaseError) {
+            let keeper = try ChangeUploader(
+                place.archive(of: context.cluster.identity.cluster),
+                spool: ChangeSpool(
+                    in: disk.path, on: disk.volume, bytesMax: context.settings.backupSpoolBytes),
+                memoryBytes: memoryBytes, metrics: context.metrics, log: context.log,
+                now: context.now,
+                ledger: PageLedger(changedBytesMin: context.limits.backupChangedBytesMin))
+            capture = ChangeCapture(keeper, changes, context.loop, completions: context.jobs)
+            for disk in disks { disk.checkpointGate = capture?.checkpointGate }
+            for replica in replicas.all {
+                keeper.beginFirstCapture(replica.backedUpGroup, at: replica.store.state.applied)
+            }
+        } catch {
+            context.log.warning("cannot start the data backup", [LogField("reason", error.message)])
+        }
+    }
+
+    /// Hands over what the logs tell of the time before the start. `found`: all replicas here, none of which has applied
+    /// anything since.
+    func recover(_ found: [(replica: any HostedReplica, source: SpanSource)]) {
+        guard let keeper = capture?.keeper else { return }
+        var recovered: [ChangeUploader.Recovered] = []
+        for disk in disks {
+            for engine in disk.allEngines {
+                let sources = found.filter { $0.replica.store.engine === engine }.map(\.source)
+                guard !sources.isEmpty, let view = try? engine.snapshot() else { continue }
+                recovered += sources.map { ChangeUploader.Recovered(source: $0, view: view) }
+            }
+        }
+        keeper.recover(recovered)
+    }
+
+    /// Logs watermarks and reports the upload's progress to the other replicas. Call every second.
+    func reportProgress() {
+        guard let capture else { return }
+        markLogs(capture)
+        tellProgress(capture.keeper.current.progress)
+    }
+
+    /// Continues the base backup. Call every second.
+    func copyPages() {
+        guard let keeper = capture?.keeper else { return }
+        if pages == nil {
+            do throws(DatabaseError) {
+                pages = try PageCopies(context, replicas: replicas, keeper)
+            } catch {
+                context.log.warning(
+                    "cannot start the base backup", [LogField("reason", error.message)])
+            }
+        }
+        pages?.goOn()
+    }
+
+    func didRemove(_ replica: any HostedReplica) {
+        watermarks[replica.group] = nil
+        capture?.forget(replica.backedUpGroup)
+    }
+
+    /// Call after the loop has ended. It also aborts requests to the destination, so that no thread waits for one.
+    func close() {
+        capture?.tick()
+        capture?.keeper.close()
+        capture?.checkpointGate.close()
+        context.settings.dataBackup?.store.abort()
+        pages?.close()
+    }
+
+    /// What is stored is complete up to the newest mark: groups that nobody writes to need some too.
+    private func markLogs(_ capture: ChangeCapture) {
+        let isFullMinute = capture.isFullMinute(context.versionTime)
+        for replica in replicas.all where replica.core.canPropose && !replica.isFailed {
+            let last = replica.core.lastPosition.index
+            let isDue = watermarks[replica.group, default: WatermarkSchedule()].isDue(
+                last: last, isFullMinute: isFullMinute)
+            if isDue { replica.logMark(nil) }
+        }
+    }
+
+    /// Other replicas need to hold nothing of what is stored.
+    private func tellProgress(_ progress: [BackupProgress]) {
+        var told: [NodeID: [BackupProgress]] = [:]
+        for one in progress {
+            guard let replica = replicas.replica(of: one.group) else { continue }
+            for member in replica.core.membership.all where member.node != context.cluster.node {
+                told[member.node, default: []].append(one)
+            }
+        }
+        for (node, progress) in told.sorted(by: { $0.key < $1.key }) {
+            context.peers.send(.backupProgress, to: node) { writer in
+                for one in progress { one.encode(into: &writer) }
+            }
+        }
+    }
+}
+
+extension ReplicaLookup {
+    /// The replica here whose log the backup knows as that of `group`.
+    func replica(backedUpAs group: GroupID) -> (any HostedReplica)? {
+        group.isStream ? all.first { $0.backedUpGroup == group } : replica(of: group)
+    }
+}
+
+extension HostedReplica {
+    /// What the backup of the data calls its log.
+    var backedUpGroup: GroupID { store.backedUpGroup }
+}
+
+extension ReplicaStore {
+    var backedUpGroup: GroupID { ranges == nil ? group : GroupID(streamOf: replica) }
+
+    /// Its shards as they are in the backup.
+    var backedUpShards: SortedRecords<ShardID, OwnedShard> {
+        guard ranges != nil else { return state.shards }
+        var shards = SortedRecords<ShardID, OwnedShard>()
+        for var owned in state.shards.elements {
+            owned.shard.range = StreamKey.range(owned.shard.table, owned.shard.range)
+            owned.shard.table = TableID(streamOf: replica)
+            shards.set(owned, for: owned.shard.id)
+        }
+        return shards
+    }
+}

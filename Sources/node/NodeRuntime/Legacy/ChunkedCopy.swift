@@ -1,0 +1,185 @@
+// The copy of a shard in clusters below level 6: the new owner's leader logs the records, one chunk at a time.
+// From level 6 on, `ShardTransfers` continues at the same cursor.
+
+import KVBase
+import NodeCore
+import ShardCore
+import SystemdSupport
+
+protocol ChunkedCopyHost: ImportingReplica {
+    var backlog: Backlog { get }
+    func ask(_ request: ShardReadRequest)
+    func isSound(_ answer: ShardRecords, asked: Instant) -> Bool
+    func passOverSource(asked: Instant, now: Instant)
+}
+
+/// Copies the shards that a leader imports through its log. A replica creates this on first use, and drops it with
+/// its leadership.
+final class ChunkedCopy {
+    private struct Chunk {
+        var shard: ShardID
+        var cursor: Bytes
+        var token: UInt64
+        var asked: Instant
+        /// Logged: the cursor moves when it is applied.
+        var isLogged = false
+        var bytes: UInt64 = 0
+        var records: UInt64 = 0
+    }
+
+    private unowned let replica: any ChunkedCopyHost
+    private let context: NodeContext
+    private let progress: ImportProgress
+    private let restores: ArchiveReads
+    /// Each shard has at most one chunk in flight.
+    private var chunks: [Chunk] = []
+    private var grantRequest: IORequest?
+
+    init(
+        _ replica: any ChunkedCopyHost, _ context: NodeContext, progress: ImportProgress,
+        restores: ArchiveReads
+    ) {
+        self.replica = replica
+        self.context = context
+        self.progress = progress
+        self.restores = restores
+    }
+
+    deinit { grantRequest?.cancel() }
+
+    var isIdle: Bool { chunks.isEmpty }
+
+    /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
+    /// Called every tick and after every chunk.
+    func advanceCopies(_ grant: IOGrant? = nil) {
+        guard !replica.store.imports.isEmpty || !chunks.isEmpty, replica.mayCopy,
+            replica.disk.lackOfRoom == nil
+        else { return }
+        let now = context.now
+        for id in replica.store.imports where context.level < .bulkTransfers {
+            guard let owned = replica.store.state.shards[id],
+                case .importing(let source, _, let cursor) = owned.phase
+            else { continue }
+            if let place = chunks.firstIndex(where: { $0.shard == id }) {
+                let chunk = chunks[place]
+                // Applying one may take many turns.
+                let isSilent =
+                    now - chunk.asked >= ShardCopies.answerWait
+                    && (!chunk.isLogged || replica.backlog.entries.isEmpty)
+                guard chunk.cursor != cursor || isSilent else { continue }
+                if chunk.cursor != cursor {
+                    progress.count(bytes: chunk.bytes, records: chunk.records, of: owned)
+                }
+                if isSilent, !chunk.isLogged, case .group = source {
+                    replica.passOverSource(asked: chunk.asked, now: now)
+                }
+                chunks.remove(at: place)
+            }
+            guard let cursor, !progress.isHeld(id) else { continue }
+            if case .archive = source, replica.disk.lackOfSpareRoom != nil { continue }
+            guard let grant else {
+                requestGrant()
+                continue
+            }
+            let token = context.random.next()
+            chunks.append(
+                Chunk(
+                    shard: owned.shard.id, cursor: cursor, token: token, asked: now))
+            switch source {
+            case .group(let former):
+                replica.ask(
+                    ShardReadRequest(
+                        source: former, target: replica.group, shard: owned.shard.id,
+                        epoch: owned.shard.epoch, token: token, from: cursor, to: nil,
+                        bytesMax: UInt32(grant.chunkBytes)))
+            case .archive(let records):
+                restores.ask(
+                    records, for: owned, of: replica.group, from: cursor,
+                    bytesMax: UInt32(grant.chunkBytes)
+                ) { [weak self] chunk in
+                    guard let self else { return }
+                    var answer = ShardRecords(
+                        target: replica.group, token: token, to: chunk.to, records: chunk.records)
+                    answer.strain = context.times.strain
+                    _ = receive(answer)
+                }
+            }
+        }
+    }
+
+    private func requestGrant() {
+        guard grantRequest == nil else { return }
+        grantRequest = replica.disk.scheduler.request(.move) { [weak self] grant in
+            self?.grantRequest = nil
+            self?.advanceCopies(grant)
+        }
+    }
+
+    /// Returns false if the response is not for a chunk.
+    func receive(_ answer: ShardRecords) -> Bool {
+        guard let place = chunks.firstIndex(where: { $0.token == answer.token }) else {
+            return false
+        }
+        install(answer, place)
+        return true
+    }
+
+    /// Logs a chunk: its records, then the command that moves the cursor behind them.
+    private func install(_ answer: ShardRecords, _ place: Int) {
+        var chunk = chunks[place]
+        guard replica.isSound(answer, asked: chunk.asked), !chunk.isLogged,
+            let owned = replica.store.state.shards[chunk.shard],
+            case .importing(_, _, let cursor) = owned.phase, cursor == chunk.cursor
+        else { return }
+        let advance: Bytes
+        do throws(DatabaseError) {
+            let end = answer.to.map {
+                // As short as it can be: places in the copy are logged, and keys may be long.
+                RoutedCut.key(
+                    between: answer.records.last?.routedKey ?? chunk.cursor, $0, .range)
+            }
+            advance = try LogCommand.shard(
+                .advance(owned.shard.id, owned.shard.epoch, from: chunk.cursor, to: end)
+            ).encoded(for: replica.group, at: context.level)
+        } catch {
+            context.log.warning(
+                "a shard copy is delayed",
+                [
+                    LogField("shard", chunk.shard), LogField("group", replica.group),
+                    LogField("reason", error.message),
+                ])
+            return progress.hold(owned, for: .seconds(60))
+        }
+        do throws(DatabaseError) {
+            for record in answer.records { try replica.enqueueImport(record, owned) }
+            try replica.enqueue(unawaited: advance)
+        } catch {
+            // Too much is waiting: the chunk comes again, and its records may come twice.
+            return
+        }
+        chunk.isLogged = true
+        chunk.bytes = answer.records.reduce(0) {
+            $0 + UInt64($1.routedKey.count + $1.body.count - 1)
+        }
+        chunk.records = UInt64(answer.records.count)
+        replica.disk.scheduler.charge(
+            .move, bytes: Int(chunk.bytes), peer: PeerLoad(strain: answer.strain))
+        chunk.asked = context.now
+        chunks[place] = chunk
+    }
+}
+
+extension GroupReplica: ChunkedCopyHost {
+    func continueChunkedCopy() {
+        guard chunkedCopy != nil || !store.imports.isEmpty else { return }
+        let copy =
+            chunkedCopy
+            ?? ChunkedCopy(self, context, progress: importProgress, restores: node.restores)
+        chunkedCopy = copy
+        copy.advanceCopies()
+    }
+
+    func passOverSource(asked: Instant, now: Instant) {
+        copies.passOverReplica(asked: asked, now: now)
+    }
+}

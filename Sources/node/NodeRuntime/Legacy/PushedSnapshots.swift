@@ -1,0 +1,210 @@
+// Snapshots that a leader pushes, for clusters at format version 5 and below. Later ones use `ReplicaFills`.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import SystemdSupport
+import WireProtocol
+
+protocol PushedSnapshotHost: SnapshotSending, SnapshotReceiving {
+    var backlog: Backlog { get }
+    /// Makes the node tick the replica, which it otherwise skips while the replica is idle.
+    func wake()
+}
+
+/// Holds the snapshots that one replica pushes, and the one that it receives. A replica creates this on first use.
+final class PushedSnapshots {
+    private unowned let replica: any PushedSnapshotHost
+    private let context: NodeContext
+    /// The pulled snapshots of the same replica, which take precedence.
+    private let pulled: ReplicaFills
+    private var senders: [ReplicaID: SnapshotSender] = [:]
+    private var incoming: SnapshotReceiver? { didSet { replica.wake() } }
+
+    init(_ replica: any PushedSnapshotHost, _ context: NodeContext, pulled: ReplicaFills) {
+        self.replica = replica
+        self.context = context
+        self.pulled = pulled
+    }
+
+    /// The store that receives a snapshot; nil if none is being received.
+    var store: StoreID? { incoming?.store }
+    var sendingCount: Int { senders.count }
+
+    /// Nil if no snapshot is being sent to `target`.
+    func progressBytes(of target: ReplicaID) -> UInt64? {
+        senders[target].map { UInt64($0.progressBytes) }
+    }
+
+    /// The replica has ended.
+    func end() {
+        cancelSenders()
+        incoming = nil
+    }
+
+    // MARK: Leader
+
+    func start(to target: ReplicaID) {
+        do throws(DatabaseError) {
+            let sender = try SnapshotSender(
+                from: replica, to: target, context, isHeld: { [pulled] in pulled.isHeld(target) },
+                didEnd: { [unowned self] in end($0, failure: $1) })
+            senders[target] = sender
+            replica.logSnapshotStart(to: target, at: sender.position.index)
+            sender.pump()
+        } catch {
+            replica.disk.report(error)
+            // The core asks for another one after the next heartbeat.
+            replica.step(
+                .snapshotSent(to: target, position: replica.store.state.applied, succeeded: false))
+        }
+    }
+
+    func receive(_ ack: SnapshotAck) {
+        guard ack.to == replica.id, let sender = senders[ack.from], sender.snapshot == ack.snapshot
+        else { return }
+        sender.receive(ack)
+    }
+
+    /// Releases the senders' engine views, without telling the core.
+    func cancelSenders() {
+        for (_, sender) in senders.sortedByKey { sender.cancel() }
+        senders.removeAll()
+    }
+
+    func willSwitchStore() {
+        for (_, sender) in senders.sortedByKey {
+            end(
+                sender,
+                failure: "cannot send a snapshot: this replica is itself installing a snapshot")
+        }
+    }
+
+    private func end(_ sender: SnapshotSender, failure: String?) {
+        guard senders[sender.target] === sender else { return }
+        senders[sender.target] = nil
+        sender.cancel()
+        replica.snapshotEnded(
+            to: sender.target, at: sender.position, bytes: UInt64(sender.sentBytes),
+            failure: failure)
+    }
+
+    // MARK: Follower
+
+    /// Throws `.malformed` for a snapshot that cannot be read.
+    func receive(_ chunk: SnapshotChunk, from sender: NodeID) throws(DatabaseError) {
+        guard !replica.isFailed, chunk.to == replica.id, replica.isHeard(chunk.from, at: sender)
+        else { return }
+        // The sender repeats it for a while, and starts over later.
+        guard replica.disk.lackOfRoom == nil else { return }
+        do throws(DatabaseError) {
+            guard let receiver = try receiver(for: chunk) else {
+                acknowledge(chunk.snapshot, of: chunk.from, next: 0, isRefused: true)
+                return
+            }
+            receiver.heardAt = context.now
+            context.times.noteDisturbance(at: context.now)
+            receiver.add(chunk)
+            try write(receiver)
+        } catch {
+            if error.code == .malformed { throw error }
+            replica.disk.report(error)
+        }
+    }
+
+    /// Called every tick: goes on as soon as an engine that was held up can.
+    func resume() {
+        guard let receiver = incoming, receiver.hasWaiting, !replica.store.engine.isHeldUp,
+            replica.disk.lackOfRoom == nil
+        else { return }
+        do throws(DatabaseError) {
+            try write(receiver)
+        } catch {
+            // What is malformed comes again, and ends its connection then.
+            if error.code != .malformed { replica.disk.report(error) }
+        }
+    }
+
+    private func write(_ receiver: SnapshotReceiver) throws(DatabaseError) {
+        while let piece = try receiver.write(into: replica.store) {
+            context.metrics.snapshotBytesReceived.increment(by: UInt64(piece.byteCount))
+            for range in piece.cleared {
+                replica.disk.reclaim(range.keys(in: receiver.store), of: replica.store.engineKind)
+            }
+        }
+        if receiver.isWhole, !receiver.isInstalling { return try install(receiver) }
+        // The last chunk is acknowledged once everything is installed: the leader looks for the place
+        // in the log then, and would send a snapshot again to a log that is still without it.
+        let next = receiver.isInstalling ? receiver.next - 1 : receiver.next
+        acknowledge(receiver.snapshot, of: receiver.sender, next: next)
+    }
+
+    /// The receiver of the chunk's snapshot, a new one for a first chunk; nil when it is not wanted.
+    private func receiver(for chunk: SnapshotChunk) throws(DatabaseError) -> SnapshotReceiver? {
+        if let present = incoming, present.snapshot == chunk.snapshot { return present }
+        guard chunk.sequence == 0, chunk.term >= replica.core.term,
+            replica.core.needsSnapshot(at: chunk.position), !replica.isInstallingSnapshot,
+            pulled.store == nil
+        else { return nil }
+        let receiver = try SnapshotReceiver(first: chunk, store: replica.disk.allocateStore())
+        drop()
+        incoming = receiver
+        context.log.notice(
+            "receiving a snapshot",
+            [LogField("group", replica.group), LogField("index", chunk.position.index)])
+        return receiver
+    }
+
+    private func acknowledge(
+        _ snapshot: UInt64, of sender: ReplicaID, next: UInt32, isRefused: Bool = false
+    ) {
+        guard let target = replica.nodeOf(sender) else { return }
+        let ack = SnapshotAck(
+            group: replica.group, from: replica.id, to: sender, snapshot: snapshot, next: next,
+            isRefused: isRefused, strain: context.times.strain)
+        context.peers.send(.snapshotAck, to: target) { ack.encode(into: &$0) }
+    }
+
+    private func install(_ receiver: SnapshotReceiver) throws(DatabaseError) {
+        guard replica.canInstallSnapshot(at: receiver.position) else {
+            incoming = nil
+            replica.discardSnapshot(in: receiver.store)
+            return acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
+        }
+        try replica.installSnapshot(receiver.contents, from: receiver.sender) { [unowned self] in
+            incoming = nil
+            acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
+        }
+        receiver.isInstalling = true
+    }
+
+    /// Ends the receipt of a snapshot whose sender gave up, or is gone: the replica goes on with what it had, and a
+    /// revival can count on it.
+    func dropIfUnneeded() {
+        guard let receiver = incoming, !receiver.isInstalling,
+            !replica.core.needsSnapshot(at: receiver.position)
+                || context.now - receiver.heardAt > SnapshotReceiver.patience
+        else { return }
+        drop()
+    }
+
+    /// Precondition: it is not being installed.
+    func drop() {
+        guard let receiver = incoming else { return }
+        incoming = nil
+        context.metrics.snapshotsNotReceived.increment()
+        replica.discardSnapshot(in: receiver.store)
+        context.reportSoon()
+    }
+}
+
+extension GroupReplica: PushedSnapshotHost {
+    func makePushedSnapshots() -> PushedSnapshots {
+        let pushed = pushedSnapshots ?? PushedSnapshots(self, context, pulled: fills)
+        pushedSnapshots = pushed
+        return pushed
+    }
+}

@@ -1,0 +1,84 @@
+// The follower's side of a snapshot: fills a new store and switches to it in one batch.
+//
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+
+/// Receives one snapshot. Until the switch the replica's own store is untouched; a crash before it
+/// leaves garbage in an unused store, never a half-filled replica.
+final class SnapshotReceiver {
+    /// A sender that is silent for so long has ended, or starts over.
+    static let patience = Nanoseconds.seconds(10)
+
+    let snapshot: UInt64
+    let sender: ReplicaID
+    private(set) var next: UInt32 = 0
+    /// Of the store that is being filled.
+    private(set) var contents: StoreContents
+    private(set) var isWhole = false
+    /// Everything came; the engine is being made durable and nothing may be applied.
+    var isInstalling = false
+    /// Chunks from `next` on that the engine could not take yet.
+    private var waiting: [SnapshotChunk] = []
+    var heardAt = Instant.origin
+
+    init(first chunk: SnapshotChunk, store: StoreID) throws(DatabaseError) {
+        snapshot = chunk.snapshot
+        sender = chunk.from
+        contents = StoreContents(id: store, state: try Self.state(of: chunk))
+    }
+
+    var store: StoreID { contents.id }
+    /// The last chunk may bring a later one.
+    var position: LogPosition { contents.state.applied }
+
+    var hasWaiting: Bool { !waiting.isEmpty }
+
+    /// Keeps the chunk when it is the next one: the sender repeats others.
+    func add(_ chunk: SnapshotChunk) {
+        guard Int(chunk.sequence) == Int(next) + waiting.count, !isWhole,
+            waiting.count < SnapshotSender.window
+        else { return }
+        waiting.append(chunk)
+    }
+
+    /// Writes the next piece, unless the engine would have to wait for the disk.
+    func write(into replica: ReplicaStore) throws(DatabaseError) -> SnapshotPiece? {
+        guard hasWaiting, !isWhole, !replica.engine.isHeldUp else { return nil }
+        let chunk = waiting.removeFirst()
+        // Those behind one that fails come again with it.
+        defer { if next == chunk.sequence { waiting = [] } }
+        let piece = chunk.piece
+        if next > 0, !piece.state.isEmpty { contents.state = try Self.state(of: chunk) }
+        try replica.fill(store, with: piece, isFirst: next == 0)
+        contents.garbage += piece.garbage.map { $0.keys(in: store) }
+        contents.sweeps += piece.sweeps.map { $0.keys(in: store) }
+        next += 1
+        isWhole = piece.isLast
+        return piece
+    }
+
+    private static func state(of chunk: SnapshotChunk) throws(DatabaseError) -> GroupState {
+        try ByteReader.decode(chunk.piece.state) { (reader) throws(DatabaseError) in
+            try GroupState(from: &reader, applied: chunk.position, floor: chunk.floor)
+        }
+    }
+}
+
+extension ReplicaStore {
+    /// Writes to a store that no replica has yet, `id`, and empties it before the first piece: a
+    /// receiver that died with an earlier process may have left records.
+    func fill(_ id: StoreID, with piece: SnapshotPiece, isFirst: Bool) throws(DatabaseError) {
+        var batch = EngineBatch()
+        let all = StorageLayout.range(id)
+        if isFirst { batch.delete(all) }
+        for range in piece.cleared { batch.delete(range.keys(in: id)) }
+        for key in piece.deleted { batch.delete(all.start + key) }
+        for record in piece.records { batch.put(all.start + record.key, record.value) }
+        try engine.apply(batch)
+    }
+}

@@ -1,0 +1,88 @@
+// What routers are told about leaders, and about the writes of former leaders.
+
+import KVBase
+import NodeCore
+import RPC
+import ReplicationCore
+import ShardCore
+import WireProtocol
+
+extension NodeServer {
+
+    func openSession(_ connection: RPCConnection) -> RouterSession {
+        let session = sessions.open(connection)
+        for replica in replicas.elements
+        where replica.isLed && replica.isLeader && replica.core.canPropose && !replica.isFailed {
+            tell(session, replica)
+        }
+        return session
+    }
+
+    /// A replica leads and serves: whoever routes requests or decides is told at once.
+    func announce(_ replica: GroupReplica) {
+        for session in sessions.all { tell(session, replica) }
+        context.reportSoon()
+    }
+
+    func remindRouters() {
+        let now = now
+        for session in sessions.all where !session.connection.isCongested {
+            if costs.isMeasuring { session.announceCosts() }
+            for replica in replicas.elements
+            where replica.isLed && !replica.isFailed && replica.core.canServeReads(at: now) {
+                tell(session, replica)
+            }
+        }
+    }
+
+    private func tell(_ session: RouterSession, _ replica: GroupReplica) {
+        let leader = GroupLeader(
+            group: replica.group, term: replica.core.term, node: context.cluster.node)
+        session.connection.send(.leaderNotice) { leader.encode(into: &$0) }
+    }
+
+    /// No answer from a replica that does not lead in that term, or has not applied yet what its predecessors
+    /// logged: the router asks again.
+    func answer(_ inquiry: WriteInquiry, on connection: RPCConnection) {
+        guard let replica = replicas[inquiry.group], !replica.isFailed, replica.core.canPropose,
+            replica.core.term == inquiry.term
+        else { return }
+        var fates = zip(inquiry.writes, replica.settledWrites.fates(of: inquiry)).makeIterator()
+        var next = fates.next()
+        while next != nil {
+            connection.send(.writeFates) { writer in
+                writer.write(inquiry.group)
+                writer.write(inquiry.term)
+                let start = writer.count
+                while let (write, fate) = next, writer.count - start < Limits.pieceBytesMax {
+                    writer.write(fate, of: write)
+                    next = fates.next()
+                }
+            }
+        }
+    }
+}
+
+extension ByteWriter {
+    fileprivate mutating func write(_ fate: SettledWrites.Fate, of write: WriteInquiry.Write) {
+        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        var previous: SettledWrites.PreviousRecord?
+        self.write(write.serial)
+        switch fate {
+        case .never: writeResponse(token: write.token, error: .unavailable, payload: nothing)
+        case .unknown: writeResponse(token: write.token, error: .unknownOutcome, payload: nothing)
+        case .ended(let outcome):
+            let payload = outcome.error.map { Bytes($0.message.utf8) } ?? outcome.answer
+            payload.withUnsafeBytes {
+                writeResponse(
+                    token: write.token, error: outcome.error?.code,
+                    flags: outcome.found ? .found : [], sequencer: outcome.sequencer, payload: $0)
+            }
+            if write.wantsPrevious { previous = outcome.previous }
+        }
+        self.write(UInt8(previous?.headByteCount ?? 0))
+        guard let previous else { return }
+        self.write(previous.sequencer)
+        self.write(previous.value)
+    }
+}

@@ -1,0 +1,71 @@
+// What all parts of a node share.
+
+import BuildInfo
+import EventLoop
+import KVBase
+import NodeCore
+import RPC
+import SystemdSupport
+import WireProtocol
+
+/// Gives the parts of a node their event loop, clocks, log, settings, cluster map and peer connections. It refers to
+/// no part, disk or replica, so a test can create one without a node. Confined to the loop's thread.
+final class NodeContext {
+    let loop: EventLoop
+    let log: ComponentLog
+    let metrics: NodeMetrics
+    let limits: NodeLimits
+    let clockOffset: ClockOffset
+    let transport: RPCTransport
+    let peers: PeerLinks
+    /// Runs jobs on worker threads, and their continuations on the loop.
+    let jobs: Completions
+    var settings: NodeSettings
+    var cluster: ClusterView
+    var random: SeededRandom
+    @exclusivity(unchecked) var times: RequestTimes
+    @exclusivity(unchecked) var shares = TurnShares()
+    var isStopping = false
+    /// The node is about to stop, so its leaders accept no more requests.
+    @exclusivity(unchecked) var refusesRequests = false
+    private var isHeartbeatDue = false
+
+    init(
+        settings: NodeSettings, limits: NodeLimits, cluster: ClusterView, random: SeededRandom,
+        transport: RPCTransport, loop: EventLoop, log: ComponentLog, metrics: NodeMetrics,
+        clockOffset: ClockOffset
+    ) {
+        (self.settings, self.limits, self.cluster, self.random) = (
+            settings, limits, cluster, random
+        )
+        (self.transport, self.loop, self.log, self.metrics) = (transport, loop, log, metrics)
+        self.clockOffset = clockOffset
+        times = RequestTimes(slowAfter: settings.slowRequest)
+        var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
+        peers = PeerLinks(transport: transport) { hello($0) }
+        jobs = Completions(loop) { _ in }
+        hello = { [unowned self] expected in self.hello(expects: expected) }
+    }
+
+    /// The monotonic clock, read again at each call.
+    var now: Instant { loop.now }
+
+    /// The wall clock by which records are dated, in nanoseconds since 1970.
+    var versionTime: UInt64 { clockOffset.bounded(EventLoop.wallClockNanoseconds(), at: now) }
+
+    /// The finalized format version, as far as this node knows. The node writes no newer format. It never falls.
+    var level: FormatVersion { cluster.levels.onDisk.inForce }
+
+    func hello(expects: NodeID = .none) -> Hello {
+        Hello(
+            role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,
+            name: settings.name, version: BuildInfo.version, levels: .own(from: level),
+            supportsTelemetry: true)
+    }
+
+    /// Requests a heartbeat at the end of this turn, for a change that the controller should not wait for.
+    func reportSoon() { isHeartbeatDue = true }
+
+    /// Returns whether a heartbeat was requested since the last call.
+    func takeHeartbeatRequest() -> Bool { exchange(&isHeartbeatDue, with: false) }
+}

@@ -1,0 +1,46 @@
+// What background work may do with a replica.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+
+/// Lets background work read a replica's state and add to its log, without access to its requests or its node. The
+/// request path uses `GroupReplica` itself, because each use of `core` through this protocol copies it.
+protocol HostedReplica: AnyObject {
+    var store: ReplicaStore { get }
+    var disk: Disk { get }
+    var core: Replica { get }
+    var isLeader: Bool { get }
+    var isFailed: Bool { get }
+    var mark: Sequencer { get }
+
+    func nodeOf(_ replica: ReplicaID) -> NodeID?
+    func step(_ event: Event)
+    func enqueue(
+        _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, waiter: Waiter, recordBytes: Int
+    ) throws(DatabaseError)
+    func logMark(_ waiter: Waiter?)
+    func logExpiry(of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int)
+        throws(DatabaseError)
+}
+
+extension HostedReplica {
+    var group: GroupID { store.group }
+    var id: ReplicaID { store.replica }
+    var leaderNode: NodeID { nodeOf(core.leader) ?? .none }
+    var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
+
+    /// False for a replica of quorum shards (`RangeStore`), which is the only member and the leader of its own log.
+    var isLed: Bool { store.ranges == nil }
+
+    /// The engine is being made durable with a new store: nothing may be applied or served.
+    var isInstallingSnapshot: Bool { store.isSwitching }
+
+    /// Queues a log operation that needs no response.
+    func enqueue(unawaited operation: Bytes, keyHash: UInt64? = nil) throws(DatabaseError) {
+        try operation.withRawBytes { (bytes) throws(DatabaseError) in
+            try enqueue(bytes, keyHash: keyHash, waiter: .noOne, recordBytes: 0)
+        }
+    }
+}

@@ -1,0 +1,44 @@
+// The replicas that run on a node.
+
+import KVBase
+import ShardCore
+
+/// Lets background work find replicas, but not add or remove them.
+protocol ReplicaLookup: AnyObject {
+    /// The replicas are in order of their groups.
+    var all: [any HostedReplica] { get }
+    func replica(of group: GroupID) -> (any HostedReplica)?
+}
+
+typealias GroupReplicas = ReplicaRegistry<GroupReplica>
+
+/// Finds a node's replicas by group, and those of quorum tables also by their own id. A node has at most one replica
+/// of a group.
+final class ReplicaRegistry<Element: HostedReplica>: ReplicaLookup {
+    /// Read lanes use this on their threads, while the loop waits for them.
+    @exclusivity(unchecked) private var byGroup = SortedRecords<GroupID, Element>()
+    private var ownersByID: [ReplicaID: Element] = [:]
+
+    @inline(__always) subscript(group: GroupID) -> Element? { byGroup[group] }
+    subscript(owner id: ReplicaID) -> Element? { ownersByID[id] }
+    var elements: SortedRecords<GroupID, Element>.Elements { byGroup.elements }
+
+    /// The replicas of quorum tables, in order of their ids.
+    var owners: [Element] { ownersByID.sortedByKey.map(\.value) }
+    var hasOwners: Bool { !ownersByID.isEmpty }
+
+    var all: [any HostedReplica] { elements.map { $0 } }
+    func replica(of group: GroupID) -> (any HostedReplica)? { byGroup[group] }
+
+    func add(_ replica: Element) {
+        byGroup.set(replica, for: replica.group)
+        if !replica.isLed { ownersByID[replica.id] = replica }
+    }
+
+    func remove(_ replica: Element) {
+        byGroup.remove(replica.group)
+        ownersByID[replica.id] = nil
+    }
+
+    func removeAll() { (byGroup, ownersByID) = (SortedRecords(), [:]) }
+}

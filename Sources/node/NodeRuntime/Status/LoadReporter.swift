@@ -1,0 +1,64 @@
+// The load reports that a node sends to the controller.
+
+import KVBase
+import NodeCore
+import ShardCore
+
+/// Turns the request counts, CPU times and link measurements of a node into one report per second.
+final class LoadReporter {
+    private let context: NodeContext
+    private let replicas: GroupReplicas
+    private let costs: RequestCosts
+    private let vitals: any VitalsSource
+    private(set) var latest = LoadReport(groups: [], shards: [])
+    /// It rises with each report, so that each controller gets a report only once.
+    private(set) var number: UInt64 = 0
+
+    init(
+        _ context: NodeContext, replicas: GroupReplicas, costs: RequestCosts,
+        vitals: any VitalsSource
+    ) {
+        self.context = context
+        self.replicas = replicas
+        self.costs = costs
+        self.vitals = vitals
+    }
+
+    /// Of the groups that are led here, or have no leader, in order of their ids.
+    var groupTotals: [LoadMeter.GroupTotals] {
+        replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
+            LoadMeter.GroupTotals(
+                group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites,
+                isMeasured: costs.isMeasuring && $0.isLed)
+        }
+    }
+
+    /// Call every second. `canReport` says whether a controller would receive the result.
+    func measure(canReport: Bool) {
+        let measured = vitals.take()
+        var report = costs.load.report(
+            groupTotals, withCosts: context.level >= .loadReports, now: context.now
+        ) {
+            group, shard in
+            guard let replica = replicas[group], replica.isLeader,
+                let owned = replica.store.state.shards[shard]
+            else { return nil }
+            if case .fenced = owned.phase { return nil }
+            return owned
+        }
+        if context.level >= .loadReports { report.vitals = measured }
+        report.transactionalTables = costs.transactionalTables.report(now: context.now)
+        report.blockedGroups = replicas.elements.filter { $0.answersForAll.isBlocked }.map(\.group)
+        let untimed = costs.update()
+        report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
+        report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
+        if context.level < .measuredLoad { report.timings = nil }
+        context.peers.measure(now: context.now)
+        // A long interruption also breaks the connection to the controller, and must be reported once that is back.
+        if canReport {
+            let links = context.peers.takeReports(now: context.now)
+            if context.level >= .colocation { report.links = links }
+        }
+        (latest, number) = (report, number + 1)
+    }
+}

@@ -1,0 +1,32 @@
+// A node's background work on its own data.
+
+/// Connects the tasks that scan, verify and clean up a node's stores. Each runs in steps that a disk's scheduler
+/// grants, or that are short enough for the event loop.
+final class Maintenance {
+    let garbage = GarbageCollection()
+    let tombstones: TombstoneSweep
+    let sizes: ShardSurvey
+    let keySizes: KeySizeReporter
+    let digests: ShardDigests
+    let scrubs: ScrubScheduler
+    private let pages: PageSweep
+    private let disks: [Disk]
+
+    init(_ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk]) {
+        self.disks = disks
+        tombstones = TombstoneSweep(replicas: replicas, jobs: context.jobs)
+        sizes = ShardSurvey(
+            context, replicas: replicas, expiries: ExpirySweep(context, replicas: replicas))
+        keySizes = KeySizeReporter(context, replicas: replicas, sizes: sizes)
+        digests = ShardDigests(context, replicas: replicas)
+        scrubs = ScrubScheduler(context, disks: disks)
+        pages = PageSweep(context, replicas: replicas)
+    }
+
+    /// Continues the scans of the shards that are led here. Call every second.
+    func scanShards() {
+        sizes.tick(disks: disks)
+        keySizes.step()
+        pages.step()
+    }
+}
