@@ -6,7 +6,7 @@ import ReplicationCore
 import ShardCore
 import ValueCore
 
-/// Every key that may have changed. What became of it is for whoever has the records.
+/// Every key that may have changed. The caller reads its present value from the store.
 public struct ChangedKeys: Sendable {
     /// Routed, by the shard that has them behind the entries.
     public private(set) var keys: [ShardID: Set<Bytes>] = [:]

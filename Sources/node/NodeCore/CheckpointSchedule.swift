@@ -22,14 +22,14 @@ public struct CheckpointSchedule: Sendable {
         case now
     }
 
-    /// Of entries, since the last one began.
+    /// The bytes of the entries logged since the last checkpoint began.
     private var loggedBytes = 0
     private var intervalEnd = Instant.origin
     public private(set) var isUnderWay = false
 
     private var generator: SeededRandom
     private let spreadPermille: UInt64
-    /// Of each limit, at which the next one is due.
+    /// The next checkpoint is due at this fraction of each limit.
     private var sharePermille: UInt64 = 1_000
     private var lastBegan: Instant?
 

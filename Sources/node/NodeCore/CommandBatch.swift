@@ -12,7 +12,7 @@ public enum LoggedStep {
     case command(LogCommand)
     case range(RangeStep)
 
-    /// Throws when the bytes are not what a leader may log: nobody can tell what they would do.
+    /// Throws when the bytes are not what a leader may log: their effect is undefined.
     init(_ form: OperationEncoding) throws(DatabaseError) {
         if form.code == ImportedRecord.code {
             self = .importRecord(try ImportedRecord(form))
@@ -66,7 +66,7 @@ extension LogEntry {
         return payload.withUnsafeBytes { payload in
             guard var batch = try? CommandBatch(payload) else { return false }
             for _ in 0..<batch.count {
-                // Whoever applies it says what is wrong with it.
+                // Applying the entry reports the error.
                 guard let step = try? batch.next() else { return false }
                 switch step {
                 case .write(let operation) where operation.needsRoom: return true

@@ -51,7 +51,7 @@ public struct DiskSpace: Sendable {
     /// Clients may write more in a second than is left.
     public var isLookDue: Bool { loggedBytes >= loggedBytesMax }
 
-    /// Of entries between two checkpoints. Where the reserve is smaller than the engines' own bound, or space is short,
+    /// The most bytes of entries between two checkpoints. Where the reserve is smaller than the engines' own bound, or space is short,
     /// what they have yet to write must fit in a reserve.
     public var checkpointBytesMax: Int {
         if isFull { return Int(Self.dropReserveBytes(of: total) / 4) + 1 }

@@ -64,7 +64,7 @@ public struct ForegroundLatency: Sendable {
     private var window = LatencyWindow()
     /// A moving average of the p99 in times without a copy; nil before the first.
     public private(set) var baseline: Nanoseconds?
-    /// Of the last second.
+    /// The latency of the last second.
     public private(set) var current: Nanoseconds?
 
     public init() {}

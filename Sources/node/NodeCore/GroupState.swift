@@ -36,7 +36,7 @@ public struct GroupState: Sendable {
         try shards.owned(id, epoch)
     }
 
-    /// As `owned`, for whoever asks both groups of a shard in migration: the former owner answers
+    /// As `owned`, for a router that asks both groups of a shard in migration: the former owner answers
     /// what carries the epoch of the new one.
     public func readable(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         if let held = shards[id], case .fenced = held.phase, epoch == held.shard.epoch.next() {

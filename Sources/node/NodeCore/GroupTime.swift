@@ -14,14 +14,14 @@ extension GroupState {
 public struct ReadTime: Sendable {
     public enum Standing: Sendable {
         case there
-        /// For ever: whoever leads next knows it too.
+        /// It has expired for good: every later leader knows that too.
         case over
-        /// By this leader's clock alone. The next one's may be behind: nobody may be told before an entry of the
+        /// By this leader's clock alone. The next one's may be behind: no client may be told before an entry of the
         /// log has passed the deadline.
         case ending
     }
 
-    /// Of the newest entry that is applied.
+    /// The time of the newest entry that is applied.
     private let group: Timestamp
     private let present: Timestamp
 

@@ -13,7 +13,7 @@ public struct IOBudget: Sendable {
     static let repairFloor: UInt64 = 24 << 20
     /// In bytes. Neither `copy.rate` nor small records slow a repair below this.
     static let repairLimitMin: UInt64 = 8 << 20
-    /// Backups recur and nobody waits for them, so they give way further than moves.
+    /// Backups recur and no operator waits for them, so they give way further than moves.
     static let backupFloor: UInt64 = 1 << 20
     /// Scans never end under scattered writes, so they are capped even on an idle node.
     static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
@@ -52,13 +52,13 @@ public struct IOBudget: Sendable {
         var used = Meter()
         /// The same work in `CopyCost`.
         var cost = Meter()
-        /// Of the last step, in percent. It predicts the next one.
+        /// The cost of the last step, in percent. It predicts the next one.
         var costPerByte: UInt64 = 100
         var isActive = false
         var peerLimit = IOBudget.unlimited
     }
 
-    /// Of this node.
+    /// The load of this node.
     public private(set) var load = PeerLoad()
     private var pace = IORateController()
     private var accounts = IOClass.allCases.map { _ in Account() }

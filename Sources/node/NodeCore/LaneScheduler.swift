@@ -38,7 +38,7 @@ public struct LaneScheduler: Sendable {
 
     private let threadsMax: Int
     private let turnBytesMin: Int
-    /// Of this turn, and of the last one that had requests.
+    /// The request bytes of this turn, and of the last one that had requests.
     private var bytes = (present: 0, former: 0)
     private var credit = firstCredit
     private var restsUntil = Instant.origin

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Fixed bounds are many deadlines' work for a slow disk: it would write only what nobody waits for any more. So once
+/// Fixed bounds are many deadlines' work for a slow disk: it would write only requests that have timed out. So once
 /// clients are about to give up, no more is let in than the disk was seen to write in a second.
 public struct LogAllowance: Sendable {
     /// Just below the routers' default deadline.
@@ -14,7 +14,7 @@ public struct LogAllowance: Sendable {
     private static let sampleBytesMin = 256 << 10
     private static let limitMin = 1 << 20
 
-    /// Of all entries so far.
+    /// The bytes of all entries so far.
     public private(set) var stagedBytes = 0
     private var writtenBytes = 0
     private var writtenAt = Instant.origin

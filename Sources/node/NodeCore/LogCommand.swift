@@ -60,7 +60,7 @@ public enum LogCommand: Hashable, Sendable {
             owned.encode(into: &value)
         case .dropShard(var shard):
             (code, id, epoch) = (.dropShard, shard.id, shard.epoch)
-            // Nobody reads the range: a shard with long bounds can be dropped at any level.
+            // The range is never read, so a shard with long bounds can be dropped at any level.
             if shard.range.objection(at: level) != nil { shard.range = .all }
             OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
         case .shard(let command):

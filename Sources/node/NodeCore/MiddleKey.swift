@@ -11,7 +11,7 @@ import ShardCore
 /// below 1/250 of all bytes, and one record more; in a HASH table one virtual range more.
 public struct MiddleKey: Sendable {
     private static let marksMax = 512
-    /// Of all marks: long ones are fewer.
+    /// The limit for all marks together, so long keys leave fewer marks.
     private static let markBytesMax = 4 << 20
     /// Keys that have more in common make no cut, so that a report stays small.
     static let keyBytesMax = 64 << 10

@@ -22,7 +22,7 @@ public enum ShardPhase: Hashable, Sendable {
     case fenced(to: GroupID, floor: Sequencer, isWhole: Bool)
     /// Records of `from` are still being copied. Those below the routed key `cursor` are all here, with nil
     /// simply all. Every sequencer issued here is above `floor`. Takes all writes, but for a shard from an
-    /// archive, which serves nobody yet. Indirect: each request copies its shard, and this would be most of that.
+    /// archive, which serves no request yet. Indirect: each request copies its shard, and this would be most of that.
     indirect case importing(from: ShardSource, floor: Sequencer, cursor: Bytes?)
 }
 
@@ -42,7 +42,7 @@ public struct OwnedShard: Hashable, Sendable {
         lowestEpoch = shard.epoch
     }
 
-    /// Of the keys that the group's state names for it.
+    /// The bytes of the keys that the group's state names for it.
     var boundsByteCount: Int {
         guard case .importing(.archive(let records), _, _) = phase else {
             return shard.range.byteCount
@@ -150,9 +150,9 @@ public struct RecordVersion: Hashable, Sendable {
 /// What applying an operation does to its record.
 public struct WriteDecision: Sendable {
     public enum Effect: Hashable, Sendable {
-        /// Of the value that the operation has.
+        /// Stores the operation's own value.
         case put
-        /// Of one that was made of the record before.
+        /// Stores a value that was computed from the previous record.
         case putNew(NewValue)
         case putTombstone
         case remove
@@ -160,9 +160,9 @@ public struct WriteDecision: Sendable {
     }
 
     public var effect = Effect.none
-    /// Of the record that is put, or stays as it is.
+    /// The sequencer of the record that is put, or stays as it is.
     public var sequencer: Sequencer
-    /// Of the record before, `.zero` for none. Known when the operation depends on it or `asksPrevious` was
+    /// The sequencer of the record before, `.zero` for none. Known when the operation depends on it or `asksPrevious` was
     /// given.
     public var previous = Sequencer.zero
     /// Why the operation took no effect.
@@ -238,7 +238,7 @@ extension OwnedShard {
         return decision
     }
 
-    /// What becomes of a record that is copied here: the higher sequencer stays, whoever wrote it and
+    /// What becomes of a record that is copied here: the higher sequencer stays, whichever group wrote it and
     /// whether it is over or not.
     public func decide(
         _ record: ImportedRecord, present: () throws(DatabaseError) -> RecordVersion?

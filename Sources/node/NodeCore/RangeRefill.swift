@@ -92,6 +92,6 @@ public struct RangeRefill: Sendable {
 }
 
 extension RecordPage.Entry {
-    /// Of its key and its values.
+    /// The bytes of its key and its values.
     public var byteCount: Int { record.values.reduce(key.count) { $0 + $1.bytes.count } }
 }

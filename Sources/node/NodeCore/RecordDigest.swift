@@ -15,7 +15,7 @@ public struct RecordDigest: Equatable, Sendable {
 
     /// How many were taken in.
     public private(set) var records: UInt64 = 0
-    /// Of the records before `pending`.
+    /// The digest of the records before `pending`.
     private var folded: UInt64 = 0
     /// The records whose contents are in `batch`.
     private var pending: [Head] = []

@@ -11,7 +11,7 @@ import ShardCore
 /// the writes that came before it and in front of those that came later. So the requests for a key take
 /// effect in their order, and reads need no entries.
 ///
-/// Whoever admits a read sees to it that the replica leads at that moment. Its place is then a sound
+/// The caller that admits a read ensures that the replica leads at that moment. Its place is then a sound
 /// one even if the leadership ends before it is reached: whatever was acknowledged when the read came
 /// lies before it in the log.
 public struct RequestQueue: Sendable {
@@ -57,7 +57,7 @@ public struct RequestQueue: Sendable {
         public fileprivate(set) var marks: [Waiter] = []
         /// Most bytes with which `reads` are answered, and updates that tell what was there.
         fileprivate var answerBytes = 0
-        /// Of records that updates read and rewrite, beside what `payload` has.
+        /// The bytes of records that updates read and rewrite, beside what `payload` has.
         fileprivate var recordBytes = 0
         /// As `count`, with a transaction for as many as it names records.
         fileprivate var recordCount = 0
@@ -107,9 +107,9 @@ public struct RequestQueue: Sendable {
 
     /// A record that an update depends on.
     public struct Subject: Sendable {
-        /// Of the storage key.
+        /// The hash of the storage key.
         public var keyHash: UInt64
-        /// Of the record as it is now.
+        /// The size of the record as it is now.
         public var presentBytes: Int
         public var demand: WriteDemand
 
@@ -135,13 +135,13 @@ public struct RequestQueue: Sendable {
         public var applied: Batch?
         /// Were not applied and never will be.
         public var replaced: [Batch] = []
-        /// A snapshot passed over their entries: nobody knows.
+        /// A snapshot passed over their entries, so their outcome is unknown.
         public var unknown: [Batch] = []
     }
 
     /// How long writes may make a record.
     private struct Reach {
-        /// Of those that write it again the longest.
+        /// The size of the largest write among those that rewrite the record.
         var written: UInt32 = 0
         /// By which the others make it longer, all together.
         var growth: UInt32 = 0
@@ -167,7 +167,7 @@ public struct RequestQueue: Sendable {
         /// The number of the last batch with one.
         var last: UInt32
         var reach = Reach()
-        /// Of those from the batch `recentFrom` on: what `reach` falls to when that one is done.
+        /// The reach of those from the batch `recentFrom` on: what `reach` falls to when that one is done.
         var recent = Reach()
         var recentFrom: UInt32
 
@@ -187,7 +187,7 @@ public struct RequestQueue: Sendable {
     private var writes: [Writes] = []
     /// Bytes of the writes that are in no log yet.
     public private(set) var unloggedBytes = 0
-    /// Of all batches.
+    /// The count covers all batches.
     private var aloneCount = 0
 
     public init() {}
@@ -252,7 +252,7 @@ public struct RequestQueue: Sendable {
         unloggedBytes += operation.count
     }
 
-    /// Sees to it that there is an entry to be logged, an empty one if nobody writes: whatever is written later has a
+    /// Ensures that an entry is logged, an empty one if there are no writes: whatever is written later has a
     /// higher sequencer.
     public mutating func mark(_ waiter: Waiter? = nil) {
         if !hasUnlogged {
@@ -437,7 +437,7 @@ public struct RequestQueue: Sendable {
 
     // MARK: Leaving
 
-    /// Takes out whoever the committed entry at `position` settles; for each entry, in log order.
+    /// Removes the requests that the committed entry at `position` settles. Call it for each entry, in log order.
     public mutating func settle(_ position: LogPosition) -> Settlement {
         var settlement = Settlement()
         while hasLogged {

@@ -16,7 +16,7 @@ public struct SettledWrites: Sendable {
         public var error: DatabaseError?
         public var found: Bool
         public var sequencer: Sequencer
-        /// Of an update or a transaction.
+        /// The response of an update or a transaction.
         public var answer: Bytes
         /// What reads in front of it have to see; nil when that is not known.
         public var previous: PreviousRecord?

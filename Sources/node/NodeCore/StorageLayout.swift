@@ -107,7 +107,7 @@ public enum StorageLayout {
     public static func journal(_ store: StoreID) -> KeyRange {
         KeyRange(start: stateKey(store, "j"), end: stateKey(store, "k"))
     }
-    /// Of the batch that ends at `index`.
+    /// The journal key of the batch that ends at `index`.
     public static func journalKey(_ store: StoreID, _ index: LogIndex) -> Bytes {
         stateKey(store, "j") + bigEndian(index.rawValue)
     }
@@ -121,7 +121,7 @@ public enum StorageLayout {
     public static func partKey(_ store: StoreID, _ shard: ShardID, _ start: Bytes) -> Bytes {
         rangeKey(store, shard) + [1] + start
     }
-    /// Of the delete of `key`: two of one batch may have the same sequencer.
+    /// The key under which the delete of `key` is kept. Two deletes of one batch may have the same sequencer.
     public static func deleteKey(
         _ store: StoreID, _ shard: ShardID, _ sequencer: Sequencer, of key: Bytes
     ) -> Bytes {
@@ -137,7 +137,7 @@ public enum StorageLayout {
             + bigEndian(sequencer.node.rawValue)
     }
 
-    /// Of a `deleteKey`; nil when it is none.
+    /// Returns the sequencer in a `deleteKey`, or nil for any other key.
     public static func deleteSequencer(_ key: UnsafeRawBufferPointer) -> Sequencer? {
         let offset = rangesKey(StoreID(0)).count + 5
         guard key.count == offset + Sequencer.byteCount + 8 else { return nil }
@@ -233,7 +233,7 @@ public struct StoredRecord {
     /// The flags byte and all that lies behind it: what goes with a record to another group.
     public var body: UnsafeRawBufferPointer
     public var isTombstone: Bool
-    /// Of a tombstone: nothing.
+    /// It is empty for a tombstone.
     public var value: StoredValue
 
     public var version: RecordVersion {
@@ -295,7 +295,7 @@ public struct StoredRecord {
         return UnsafeRawBufferPointer(rebasing: body[..<headByteCount])
     }
 
-    /// Of `body`: so many bytes stand in front of the value's content.
+    /// The bytes of `body` that precede the value's content.
     public var headByteCount: Int { body.count - value.content.count }
 }
 

@@ -79,7 +79,7 @@ extension RecordChange {
 }
 
 extension QuorumRecord {
-    /// Kept values as nobody's. The restored table may have the same owners, of which one may be away and lack the record:
+    /// Values are kept without their writer. The restored table may have the same owners, of which one may be away and lack the record:
     /// its first put would claim to know, and so replace, all values that it had issued for the other table.
     fileprivate func withoutIssuers() throws(DatabaseError) -> QuorumRecord {
         guard conflicts == .keep else { return self }

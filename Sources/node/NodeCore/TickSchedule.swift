@@ -4,7 +4,7 @@ import KVBase
 
 /// To wake a thread costs more than a tick that finds nothing, so a node at rest sleeps until something is due.
 public struct TickSchedule: Sendable {
-    /// For what nobody announces, such as a disk that has become slow.
+    /// It bounds the delay in noticing what causes no event, such as a disk that has become slow.
     public static let pauseMax = Nanoseconds.milliseconds(50)
 
     /// From the beginning of one tick to that of the next: it is also the pace of work that takes a step in each.

@@ -35,7 +35,7 @@ public struct UnconfirmedAnswers: Sendable {
     /// And of a group.
     private var groups: [GroupID: Int] = [:]
     private var lastNumber: UInt32 = 0
-    /// Of the answers that wait.
+    /// The bytes of the answers that wait.
     public private(set) var byteCount = 0
 
     public init() {}

@@ -33,7 +33,7 @@ public struct UnreadFrames {
     }
 
     /// Has `body` read one request after the other for as long as it accepts them, and returns how many it did. They
-    /// all stay. One that cannot be read is the last and counts, so that whoever reads that many meets the error.
+    /// all stay. One that cannot be read is the last and counts, so that a caller that reads that many meets the error.
     public func look(
         atMost countMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {

@@ -13,7 +13,7 @@ public struct Waiter: Sendable {
     public var received: UInt32
     /// What metrics count it as.
     public var kind: RequestKind
-    /// Of a write.
+    /// The acknowledgements that a write waits for.
     public var acks: WriteAcks
     /// Its router knows that the leader has the write, and hears once more when a majority has it.
     public var isTold = false
@@ -40,9 +40,9 @@ public struct Waiter: Sendable {
     /// The waiter is a controller command: `token` is its id, unique within the controller's term,
     /// whose low half is `generation`.
     public static let commandSlot: Int32 = -1
-    /// Whoever asked a replica that follows no leader: `token` is the node's own.
+    /// The slot of requests to quorum tables, whose `token` the node assigns.
     public static let rangeSlot: Int32 = -3
-    /// Nobody waits: what the node logs on its own account.
+    /// Stands for an entry that the node logs on its own, and that needs no response.
     public static let noOne = Waiter(slot: -2, generation: 0, token: 0)
 }
 

@@ -53,7 +53,7 @@ public struct WaitingTransactions {
 
     /// About how much may be asked for, or logged and not applied: the group's other writes wait behind it.
     static let windowBytes = 16 << 20
-    /// Of all transactions that wait.
+    /// The most bytes of all transactions that wait.
     static let waitingBytesMax = 256 << 20
     /// The least that a question or a transaction counts for, which bounds their numbers: 256 and 4,096.
     static let weightMin = 64 << 10
@@ -163,7 +163,7 @@ public struct WaitingTransactions {
         return key
     }
 
-    /// Nil when nobody waits for the answer.
+    /// Nil when no transaction waits for the answer.
     public func question(_ token: UInt64) -> Question? {
         questions[token].flatMap { waiting[$0.transaction] == nil ? nil : $0 }
     }

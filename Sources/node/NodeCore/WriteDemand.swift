@@ -57,7 +57,7 @@ extension ClientOperation {
         return try FieldNames(value)
     }
 
-    /// It may add to what is stored. Of one that nobody can read: no.
+    /// It may add to what is stored. False for a malformed operation.
     public var needsRoom: Bool {
         guard code == .transact else { return (try? demand())?.needsRoom ?? false }
         var reader = ByteReader(value)
@@ -66,7 +66,7 @@ extension ClientOperation {
             || transaction.effects.contains(where: \.needsRoom)
     }
 
-    /// Of one on a single record. Reads an update to its end: what no replica could read must not be logged.
+    /// Returns the demand of an operation on a single record. Reads an update to its end: what no replica could read must not be logged.
     public func demand() throws(DatabaseError) -> WriteDemand {
         var demand = WriteDemand()
         switch code {

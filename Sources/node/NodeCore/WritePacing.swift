@@ -22,7 +22,7 @@ public struct WritePacing: Sendable {
     public struct Conditions: Sendable {
         /// Clients send requests to this node, or to the other end of one of its copies.
         public var hasRequests = false
-        /// Of the memory at which the engine stops applying.
+        /// A percentage of the memory at which the engine stops applying.
         public var lsmMemtablePercent = 0
         public var treeMemtablePercent = 0
         /// Applied to the B+ tree since it was opened.
@@ -77,7 +77,7 @@ public struct WritePacing: Sendable {
     private var inWindow = Load()
     /// In the last complete window.
     private var perSecond = Load()
-    /// When each checkpoint that somebody waits for was requested, oldest first.
+    /// When each checkpoint with a waiting caller was requested, oldest first.
     private var awaited: [Instant] = []
     private var oldestTreeView: (id: UInt64?, since: Instant) = (nil, .origin)
 

@@ -43,7 +43,7 @@ struct NodeMetrics: Sendable {
     let backupFailures: Counter
     let backupPages: Counter
     let backupPageBytes: Counter
-    /// Of quorum shards.
+    /// These count the requests to quorum shards.
     let rangeReads: Counter
     let rangeWrites: Counter
     let rangesRepaired: Counter

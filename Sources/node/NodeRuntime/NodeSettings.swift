@@ -27,7 +27,7 @@ struct NodeSettings: Sendable {
     var retainedBytes: Int
     /// Most bytes of entries kept on each disk for replicas that are further behind.
     var spillBytes: Int
-    /// Of records that are kept for others.
+    /// The most bytes of hints that the node keeps for other replicas.
     var hintsBytes: UInt64
     /// Memory for decompressed blocks of all LSM engines of the node together.
     var cacheBytes: Int
@@ -41,6 +41,6 @@ struct NodeSettings: Sendable {
     var scrubBytesPerSecond: UInt64
     /// Nil: this node stores nothing of a backup of the data.
     var dataBackup: DataBackupDestination?
-    /// Of changes that wait on disk to be stored there.
+    /// The most bytes of changes that wait on disk to be stored there.
     var backupSpoolBytes: UInt64
 }

@@ -30,7 +30,7 @@ public struct FillProgress: Hashable, Sendable {
     public internal(set) var tombstones = KeyRangeSet()
     /// The first scan has ended. The source keeps one view from now on, so the fill ends at any rate of writes.
     public internal(set) var isSettling = false
-    /// Of the scan, and of changes after it.
+    /// The bytes of the scan, and of changes after it.
     public internal(set) var bytes: UInt64 = 0
 
     public init() {}

@@ -220,7 +220,7 @@ public struct FillReader {
         return last.written.upperBound &- first.written.lowerBound
     }
 
-    /// Of the first batch that ends at or after `index`.
+    /// Returns the header of the first batch that ends at or after `index`.
     private func header(at index: LogIndex) throws(DatabaseError) -> JournalHeader? {
         var found: JournalHeader?
         try readJournal(from: index) { (header, _) throws(DatabaseError) -> Bool in

@@ -8,13 +8,13 @@ public struct FillRoom: Sendable {
 
     /// For the rest of the copy.
     public var neededBytes: UInt64 = 0
-    /// Of the file system.
+    /// The free space of the file system.
     public var freeBytes: UInt64 = 0
     /// The part of that which the copy must leave alone.
     public var reservedBytes: UInt64 = 0
     /// Free space within the engine's files.
     public var reusableBytes: UInt64 = 0
-    /// Of the records that the copy replaces.
+    /// The disk space of the records that the copy replaces.
     public var oldBytes: UInt64 = 0
     /// Deleting records makes their space reusable, but does not return it to the file system.
     public var engineKeepsSpace = false

@@ -17,7 +17,7 @@ public struct JournalReaders: Sendable {
     }
 
     private var readers: [Reader] = []
-    /// After a restart it is not known who reads the journal, until somebody says so.
+    /// After a restart it is not known who reads the journal, until a reader announces itself.
     private var unknownUntil: Instant?
 
     public init() {}

@@ -6,7 +6,7 @@ import ShardCore
 /// Asks for the next records of a shard that is moved or restored.
 public struct SliceQuery: Hashable, Sendable {
     public var shard: ShardID
-    /// Of the shard in the group that imports it.
+    /// The epoch of the shard in the group that imports it.
     public var epoch: Epoch
     public var from: Bytes
     public var to: CopyPosition
@@ -62,7 +62,7 @@ public struct SliceQuery: Hashable, Sendable {
 public struct SliceSummary: Hashable, Sendable, PullSummary {
     /// No record before this position is missing.
     public var end: CopyPosition
-    /// Of keys and stored values.
+    /// The bytes of keys and stored values.
     public var bytes = 0
     public var records = 0
     /// `bytes`, plus a share of the bytes that the source read and left out.

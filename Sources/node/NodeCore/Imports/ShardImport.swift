@@ -123,7 +123,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     /// Where the next pull begins.
     private var pulled: CopyPosition { pipeline.newest?.end ?? ingested.upperBound }
 
-    /// Of the durable and the closed slices, in order.
+    /// The end positions of the durable and the closed slices, in order.
     private var ends: [CopyPosition] { durable.map(\.end) + pipeline.closed.map(\.summary.end) }
 
     /// Whether the entry may be appended. `cursor`: as applied here.

@@ -7,7 +7,7 @@ import ShardCore
 /// The source is a replica of the fenced former owner, or a peer of the asker that has ingested the range.
 public struct SliceSelection: Sendable {
     public let table: TableID
-    /// Of routed keys.
+    /// The range is in routed keys.
     public let range: KeyRange
     /// The position after `range`.
     public let end: CopyPosition

@@ -374,7 +374,7 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// A new window begins: what nobody asks for any more is forgotten, and keys are sampled of the
+    /// A new window begins: idle shards are forgotten, and keys are sampled of the
     /// shards that were busiest.
     private mutating func turn(_ now: Instant) {
         window.turn(at: now)

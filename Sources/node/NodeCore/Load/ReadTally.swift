@@ -9,7 +9,7 @@ public struct ReadTally: Sendable {
         let shard: ShardID
         public let table: TableID
         public fileprivate(set) var count = 0
-        /// Of requests' keys and values, and of records.
+        /// The bytes of requests' keys and values, and of records.
         public fileprivate(set) var receivedBytes = 0
         public fileprivate(set) var sentBytes = 0
     }

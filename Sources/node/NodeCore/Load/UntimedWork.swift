@@ -8,7 +8,7 @@ public struct UntimedWork: Sendable {
     /// All figures are cumulative.
     public struct Reading: Sendable {
         public var cpuTime: Nanoseconds
-        /// Of the requests that this node admitted.
+        /// The time and weight of the requests that this node admitted.
         public var requests: NodeTime
         /// Includes those of groups that this node follows.
         public var appliedEntries: UInt64

@@ -34,7 +34,7 @@ public struct KeyRanking: Sendable {
     static let linesMax = 50
 
     private var history = SizeHistory<ID>()
-    /// Of the collections in the last result. For look-up only.
+    /// The lookups of the collections in the last result. For look-up only.
     private var lookups: [ID: Lookup] = [:]
 
     public init() {}

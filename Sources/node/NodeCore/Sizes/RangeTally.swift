@@ -18,7 +18,7 @@ struct RangeTally: Sendable {
     /// The lowest and highest routed key, truncated to `MiddleKey.keyBytesMax`. Meaningless without bytes.
     var first: Bytes = []
     var last: Bytes = []
-    /// Of the record with the highest key.
+    /// The size of the record with the highest key.
     var lastBytes: UInt64 = 0
     /// Where the shard may be split, in key order.
     var cuts: [MiddleKey.Mark] = []

@@ -1,4 +1,4 @@
-// What this node knows of the cluster by itself, for whoever rebuilds the map.
+// What this node knows of the cluster by itself, for a tool that rebuilds the map.
 
 import KVBase
 import NodeCore
@@ -13,7 +13,7 @@ extension NodeServer {
     /// Answers `holdingsRequest`: the head, then each replica, then an empty frame.
     func tellHoldings(to connection: RPCConnection) {
         let known = context.cluster.book
-        // As the controllers told everybody, or as the one who asks reached this node.
+        // Prefer the address in the cluster map to the one at which the caller reached this node.
         let told = known.nodes.first { $0.id == context.cluster.node }?.rpcAddress
         let host = told.flatMap { try? SocketAddress.parse($0) }?.host
         let registered = registration(reachedAt: host ?? connection.localAddress?.host)

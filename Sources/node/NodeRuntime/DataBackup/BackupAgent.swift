@@ -111,7 +111,7 @@ final class BackupAgent {
         pages?.close()
     }
 
-    /// What is stored is complete up to the newest mark: groups that nobody writes to need some too.
+    /// What is stored is complete up to the newest mark: so idle groups need marks too.
     private func markLogs(_ capture: ChangeCapture) {
         let isFullMinute = capture.isFullMinute(context.versionTime)
         for replica in replicas.all where replica.core.canPropose && !replica.isFailed {

@@ -13,7 +13,7 @@ import WireProtocol
 final class ChangeSpool: Sendable {
     private static let noteBytesMax = 16 << 20
 
-    /// Of all objects together.
+    /// The most bytes of all objects together.
     let bytesMax: UInt64
     let objects: DirectoryStore
     private let directory: String

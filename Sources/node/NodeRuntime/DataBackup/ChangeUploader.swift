@@ -37,10 +37,10 @@ final class ChangeUploader: Sendable {
 
     private struct State {
         var tap: ChangeTap
-        /// Of the last tick.
+        /// The time of the last tick.
         var now: Instant
         var relievedAt = Instant.origin
-        /// Of `ChangeTap.neededLog`.
+        /// The latest result of `ChangeTap.neededLog`.
         var neededLog: [GroupID: LogPosition] = [:]
         var settledAt = Instant.origin
         /// Taken since then.
@@ -65,7 +65,7 @@ final class ChangeUploader: Sendable {
     private let spool: ChangeSpool
     private let metrics: NodeMetrics
     private let log: ComponentLog
-    /// Belongs to `thread`: nobody waits for the lock.
+    /// Belongs to `thread`, so the lock is never contended.
     private let state: Mutex<State>
     private let outlook: Mutex<Outlook>
     private let thread: WorkerThread
@@ -156,7 +156,7 @@ final class ChangeUploader: Sendable {
 
     func forget(_ group: GroupID) { edit { $0.tap.forget(group) } }
 
-    /// Of groups that are not named nobody has looked: that counts as one.
+    /// A group that is not listed has not been examined yet, and counts as having one page due.
     func setPagesDue(_ due: [GroupID: UInt32]) { edit { $0.pagesDue = due } }
 
     private func edit(_ body: @escaping @Sendable (inout State) -> Void) {
@@ -337,7 +337,7 @@ final class ChangeUploader: Sendable {
                         ChangeTap.SpooledObject(number: number, bytes: bytes, runs: set.runs))
                 } catch {
                     warn(error)
-                    // Of another key it may be read at the next start.
+                    // An object that was encrypted with another key may be readable at the next start.
                     if error.fault == .damaged { spool.delete(number) }
                 }
             }

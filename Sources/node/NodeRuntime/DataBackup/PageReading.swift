@@ -28,7 +28,7 @@ final class PageReading: Sendable {
         var next: Bytes
         /// The routed key before it.
         var last: Bytes = []
-        /// Of the records so far.
+        /// The bytes of the records so far.
         var bytes = 0
         var lastSliceBytes = 0
         var progress = Progress.underWay(0)

@@ -1,4 +1,4 @@
-// Changes of entries that an engine had when the node was started, and that nobody held any more: read from the records as they
+// Changes of entries that an engine had when the node was started, and that were no longer in memory: read from the records as they
 // are, without the moments in between.
 
 import BackupCore

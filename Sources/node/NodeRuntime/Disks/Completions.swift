@@ -62,7 +62,7 @@ final class Completions {
     /// The job was not begun.
     func forget(_ number: UInt64) { waiting[number] = nil }
 
-    /// The loop has ended, and calls nobody back: lets go of what waits, and of all that it holds.
+    /// Releases the pending continuations and all that they hold. Call after the loop has ended.
     func close() { waiting.removeAll() }
 
     private func finish(_ number: UInt64, _ error: DatabaseError?) {

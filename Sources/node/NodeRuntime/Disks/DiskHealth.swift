@@ -1,6 +1,6 @@
 // What an error of a disk means, told apart here alone, and how much room is left on it.
 //
-// Slow, full and exhausted pass by themselves and end nothing: whoever asked asks again, and the threads
+// Slow, full and exhausted pass by themselves and end nothing: the caller retries, and the threads
 // of log and engines wait. Only what does not pass ends a disk.
 
 import KVBase

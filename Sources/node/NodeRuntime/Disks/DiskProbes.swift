@@ -64,7 +64,7 @@ final class DiskProbes {
         let read = read
         read.begin(at: now)
         worker.submit {
-            // What cannot be read is found by whoever needs it. Millions of deleted records are no slow disk.
+            // Read errors are left to requests and scrubs. Millions of deleted records are no slow disk.
             _ = try? view.scan(range, passing: ListMerge.deletedMax) { _, _ in false }
             view.release()
             read.end()

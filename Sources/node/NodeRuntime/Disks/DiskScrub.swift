@@ -1,4 +1,4 @@
-// The check of one disk's data at rest: that what nobody reads can still be read.
+// The check of one disk's data at rest: it finds damage in data that no request reads.
 //
 // It runs on a thread of its own and reads what the disk's scheduler grants. The time of the last success
 // outlives the process in the file `scrub` of the data directory.
@@ -41,7 +41,7 @@ final class DiskScrub: ScrubRateLimiter {
         var allBytes: UInt64 = 0
         /// Rises with every step.
         var steps: UInt64 = 0
-        /// Of the last grant; 0 while the thread waits for the next.
+        /// The size of the last grant; 0 while the thread waits for the next.
         var grantedBytes = 0
         /// Read and not yet charged.
         var usedBytes = 0

@@ -18,7 +18,7 @@ struct DiskStorage {
         var readers: Helpers?
     }
 
-    /// Of the log's replay, in bytes.
+    /// Reports the progress of the log's replay, in bytes.
     typealias Progress = (_ done: UInt64, _ total: UInt64) -> Void
 
     var volume: any Volume

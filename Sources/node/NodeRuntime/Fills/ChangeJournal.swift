@@ -16,7 +16,7 @@ final class ChangeJournal {
     /// `JournalHeader.written`.
     private var writtenBytes: UInt64 = 0
     private var trimmedBefore = LogIndex.none
-    /// Of the records that this process has added since the last trim.
+    /// The bytes of the records that this process has added since the last trim.
     private(set) var untrimmedBytes: UInt64 = 0
 
     init(starting store: StoreID, in engine: any StorageEngine) throws(DatabaseError) {

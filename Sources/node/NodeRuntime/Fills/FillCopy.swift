@@ -16,7 +16,7 @@ final class FillCopy {
 
     /// What the copy may do at present.
     struct Allowance {
-        /// Of the leader.
+        /// The term of the leader.
         var term: Term
         var floor: LogIndex
         /// The best first, the leader last.

@@ -38,7 +38,7 @@ final class FillSource {
     private let store: ReplicaStore
     private let disk: Disk
     private var readers = JournalReaders()
-    /// Of targets that are settling.
+    /// The views of targets that are settling.
     private var kept: [ReplicaID: (view: StoreView, usedAt: Instant)] = [:]
     private var revocation = Revocation()
     private var checkpointAt = Instant.distantFuture

@@ -22,7 +22,7 @@ final class FillTarget {
     private let transfers: Transfers
     private unowned let notices: any FillNoticeSender
     private var copy: FillCopy?
-    /// Of `copy`.
+    /// The phase of `copy`.
     private var phase = Phase.copying
     private var hasLoggedStart = false
     private var order = FillOrder() {

@@ -23,7 +23,7 @@ final class ResyncProposer {
     func tick() {
         guard isDue, context.now >= notBefore else { return }
         notBefore = .distantFuture
-        // A cancelled ingestion may still be writing. It must end before anybody copies these records.
+        // A cancelled ingestion may still be writing. It must end before another replica copies these records.
         replica.disk.checkpoint(replica.store.engine) { [weak self] in
             guard let self else { return }
             notBefore = context.now + Self.retryInterval

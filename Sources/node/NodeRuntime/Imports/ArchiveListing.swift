@@ -132,7 +132,7 @@ final class ArchiveListing: Sendable {
     private func plan(
         _ records: ArchivedRecords, _ range: KeyRange
     ) throws(DatabaseError) -> (plan: RestorePlan, coverage: Coverage) {
-        // Whoever comes second waits for the look of the first.
+        // A second caller waits for the listing of the first.
         try coverage.withLock { (known) throws(DatabaseError) in
             if let known, let plan = try? known.plan(records.table, range, at: records.moment) {
                 return (plan, known)

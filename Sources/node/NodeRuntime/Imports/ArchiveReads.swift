@@ -14,7 +14,7 @@ final class ArchiveReads {
     private static let readersMax = 4
     /// A reader holds three chunks.
     private static let chunkBytesMax = 2 << 20
-    /// When nobody asked for so long the shard rests, went, or is led elsewhere.
+    /// A shard without a read for this long is paused, gone, or led elsewhere.
     private static let idleTime = Nanoseconds.seconds(5)
 
     private final class Reader {
@@ -209,7 +209,7 @@ final class ArchiveReads {
         reader.work = work
     }
 
-    /// Called every second: readers that nobody asks are free for other shards.
+    /// Frees idle readers for other shards. Call every second.
     func tidy() {
         let now = context.now
         for reader in readers {

@@ -8,12 +8,12 @@ import StorageAPI
 import Synchronization
 import ValueCore
 
-/// Reads ahead of whoever logs the records, by one chunk at least.
+/// Reads ahead of the leader that logs the records, by one chunk at least.
 final class ArchivedShard: Sendable {
     /// Gives the next records, about so many bytes of them; none at the end.
     typealias Records = (_ bytesMax: Int, _ emit: (ChangeList.Change) -> Void) throws(DatabaseError)
         -> Void
-    /// Of the routed keys in a range, in order. `poll` throws once the records are no longer wanted.
+    /// Opens a reader of the routed keys in a range, in order. `poll` throws once the records are no longer wanted.
     typealias Opening =
         @Sendable (KeyRange, _ poll: () throws(DatabaseError) -> Void) throws(DatabaseError) ->
         Records
@@ -47,7 +47,7 @@ final class ArchivedShard: Sendable {
     }
 
     private let range: KeyRange
-    /// Of the user's, behind so many bytes of the routed ones.
+    /// The range is in user keys, which follow the routing prefix of the routed keys.
     private let keys: KeyRange
     private let prefix: Int
     /// The values that a quorum table keeps of a key may be more than one can be.
@@ -82,7 +82,7 @@ final class ArchivedShard: Sendable {
         }
     }
 
-    /// From another thread: nobody wants more of it.
+    /// Cancels the read. It may be called from another thread.
     func giveUp() { isGivenUp.store(true, ordering: .relaxed) }
 
     // MARK: On the reading thread

@@ -27,7 +27,7 @@ extension GroupReplica: ImportingReplica {
         shardTransfers.poll()
     }
 
-    /// Of every copy that this replica leads.
+    /// Reports the progress of every copy that this replica leads.
     func copyReports() -> [CopyReport] {
         guard isLeader, core.canPropose, !isFailed else { return [] }
         return store.imports.compactMap { id in

@@ -11,7 +11,7 @@ struct ShardReadRequest {
     var source: GroupID
     var target: GroupID
     var shard: ShardID
-    /// Of the shard in `target`.
+    /// The epoch of the shard in `target`.
     var epoch: Epoch
     /// Drawn by the asker.
     var token: UInt64
@@ -61,7 +61,7 @@ struct ShardReadRequest {
         self.bytesMax = bytesMax
     }
 
-    /// Of a single key.
+    /// Creates a request for a single key.
     init(
         of routedKey: Bytes, in shard: ShardID, _ epoch: Epoch, from source: GroupID,
         to target: GroupID, token: UInt64

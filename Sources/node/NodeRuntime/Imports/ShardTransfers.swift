@@ -125,7 +125,7 @@ final class ShardTransfers: TransferParty {
             transfer.cancel()
             transfers[shard] = nil
             // A leader that had all slices before the revival logs no `sourceRevived`.
-            // Nobody serves a fenced copy unless it is adopted, and a dropped one is gone.
+            // A fenced copy is not served unless it is adopted, and a dropped one is gone.
             if cursor != nil, transfer.sawRevivedSource { isSuspect = true }
         }
         changes.contents.isSuspect = isSuspect

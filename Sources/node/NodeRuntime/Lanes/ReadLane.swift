@@ -155,7 +155,7 @@ final class ReadLane {
         return owned
     }
 
-    /// Of one round: readers must not outlast it.
+    /// They are valid for one round, and readers must not outlast it.
     private struct Sources {
         let clock: UInt64
         private(set) var all = SortedRecords<GroupID, (group: GroupID, source: Source?)>()

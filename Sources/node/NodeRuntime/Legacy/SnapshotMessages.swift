@@ -33,7 +33,7 @@ struct SnapshotPiece {
     var garbage: [Range] = []
     var sweeps: [Range] = []
 
-    /// Of its state, keys and values.
+    /// The bytes of its state, keys and values.
     var byteCount: Int {
         records.reduce(state.count) { $0 + $1.key.count + $1.value.count }
             + deleted.reduce(0) { $0 + $1.count }
@@ -50,7 +50,7 @@ struct SnapshotChunk {
     /// Drawn by the sender per snapshot.
     var snapshot: UInt64
     var sequence: UInt32
-    /// Of the view that the piece was read from: how far it has applied the log, and its sequencer floor.
+    /// The applied position and the sequencer floor of the view that the piece was read from.
     var position: LogPosition
     var floor: Sequencer
     var piece = SnapshotPiece()

@@ -42,14 +42,14 @@ final class SnapshotReader {
     private var cursor: Bytes
     /// Shards that end above the cursor, the next one last.
     private var unscanned: [(range: KeyRange, isOwned: Bool)] = []
-    /// Of the scan, and of changes behind its end: how far the snapshot has got.
+    /// The bytes of the scan, and of changes behind its end: how far the snapshot has got.
     private(set) var progressBytes = 0
 
     private var changed = UnsentKeys()
     /// Ranges that were deleted before the view was taken, and since.
     private var cleared: [KeyRange] = []
     private var clearedSince: [KeyRange] = []
-    /// Of both.
+    /// The weight of `cleared` and `clearedSince` together.
     private var clearedBytes = 0
     private var changedShardsSince = false
 

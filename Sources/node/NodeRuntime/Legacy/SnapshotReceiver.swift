@@ -17,7 +17,7 @@ final class SnapshotReceiver {
     let snapshot: UInt64
     let sender: ReplicaID
     private(set) var next: UInt32 = 0
-    /// Of the store that is being filled.
+    /// The contents of the store that is being filled.
     private(set) var contents: StoreContents
     private(set) var isWhole = false
     /// Everything came; the engine is being made durable and nothing may be applied.

@@ -37,7 +37,7 @@ final class SnapshotSender {
     private var lastHeard: Instant
     private var timer: LoopTimer?
     private var request: IORequest?
-    /// Of the follower's node, as it said last.
+    /// The strain of the follower's node, as it said last.
     private var strainThere: UInt32 = 0
     private(set) var sentBytes = 0
 

@@ -16,7 +16,7 @@ import WireProtocol
 final class InboundConnection: RPCConnectionDelegate {
     private unowned let node: NodeServer
     private var session: RouterSession?
-    /// Of its hello, which is too large to be copied for each frame.
+    /// These two come from the peer's hello, which is too large to be copied for each frame.
     private var role: Hello.Role?
     private var sender = NodeID.none
 
@@ -103,7 +103,7 @@ final class InboundConnection: RPCConnectionDelegate {
         }
     }
 
-    /// Throws unless the operator who speaks has that role. Who proves nothing is nobody's business here.
+    /// Throws if an authenticated operator lacks the role. Unauthenticated peers are not checked here.
     private func check(
         _ role: OperatorRole, _ connection: RPCConnection
     ) throws(DatabaseError) {

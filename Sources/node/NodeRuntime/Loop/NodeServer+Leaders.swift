@@ -18,7 +18,7 @@ extension NodeServer {
         return session
     }
 
-    /// A replica leads and serves: whoever routes requests or decides is told at once.
+    /// Tells routers and controllers at once that a replica leads and serves.
     func announce(_ replica: GroupReplica) {
         for session in sessions.all { tell(session, replica) }
         context.reportSoon()

@@ -49,7 +49,7 @@ struct RequestTimes {
     private(set) var runs: [Range<Int>] = []
     /// When requests to replicas without a leader came that were answered in this turn: `Waiter.received`.
     private var rangesAnswered: [UInt32] = []
-    /// Of slow writes, from applying to the end of the turn.
+    /// The stages of slow writes, from applying to the end of the turn.
     private var stages: [(waiter: Waiter, stages: WriteStages)] = []
     /// When the last turn ended, and how long the loop had been busy by then.
     private(set) var turnEnd = Instant.origin

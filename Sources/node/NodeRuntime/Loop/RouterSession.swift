@@ -11,7 +11,7 @@ final class RouterSession {
     /// An answer of more bytes than `largeAnswerBytes` waits while so many are on their way.
     static let unsentBytesMax = 2 << 20
     static let largeAnswerBytes = 16 << 10
-    /// Of unsent answers: beyond it no further request is executed.
+    /// No further request is executed while the unsent responses exceed this size.
     private static let backlogBytesMax = 16 << 20
     /// The same for postponed requests. As much as a router leaves unanswered, so that one busy key does not hold up
     /// its other clients.
@@ -47,7 +47,7 @@ final class RouterSession {
     }
 
     /// Whether another answer of `bytes` would hold up those of others: the router's other clients, and
-    /// whoever waits for the end of this turn.
+    /// the requests that wait for the end of this turn.
     func isBusy(for bytes: Int) -> Bool {
         bytes > Self.largeAnswerBytes
             && output.count + connection.pendingBytes >= Self.unsentBytesMax

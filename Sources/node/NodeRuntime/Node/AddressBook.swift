@@ -10,7 +10,7 @@ import Threads
 /// What a node keeps of the cluster map for times without a controller: where its peers are, and what
 /// the tables are called, so that the map can be rebuilt from the nodes alone.
 struct AddressBook {
-    /// Of all tables and nodes that a cluster can have, with the longest names.
+    /// Enough for all tables and nodes that a cluster can have, with the longest names.
     static let bytesMax = 16 << 20
 
     var revision = Revision.none
@@ -55,7 +55,7 @@ final class PendingAddressBook: Sendable {
         }
     }
 
-    /// By whoever writes it.
+    /// The thread that writes the book calls this.
     func take() -> AddressBook? {
         newest.withLock { waiting in
             defer { waiting = nil }

@@ -57,7 +57,7 @@ struct ClusterView {
     /// Takes over a step of the cluster map. Nil when it does not fit, else whether the book is a new one.
     mutating func follow(_ update: MapUpdate) -> Bool? {
         guard map.apply(update) else { return nil }
-        // Of a whole map in pieces the nodes are known with the last.
+        // When a full map comes in pieces, the list of nodes is complete only with the last.
         return update.isFull && update.isLast
             || update.changes.contains {
                 switch $0 {

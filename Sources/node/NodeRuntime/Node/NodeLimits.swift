@@ -13,9 +13,9 @@ struct NodeLimits {
     var applyBytesMax = 256 << 10
     /// Beyond it a follower accepts no more entries, so a stalled engine causes lag and does not exhaust memory.
     var backlogBytesMax = 256 << 20
-    /// Of one step of background work, whatever the disk's budget allows.
+    /// The most bytes of one step of background work, whatever the disk's budget allows.
     var grantBytesMax = Int.max
-    /// Of a bulk transfer, ingested at once.
+    /// The most bytes of a bulk transfer that are ingested at once.
     var sliceBytesMax = SliceSize.bytesMax
     /// A shard copy of up to this size goes through the log, not in slices.
     var loggedCopyBytesMax = RecordBlock.bytesTarget

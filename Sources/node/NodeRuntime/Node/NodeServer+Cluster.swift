@@ -39,7 +39,7 @@ extension NodeServer: ControllerLinkDelegate {
     }
 
     /// What others are told of this node. `host`: where they reach this machine, to stand in place of "every
-    /// interface"; nil where whoever is told knows better.
+    /// interface"; nil where the recipient knows better.
     func registration(reachedAt host: String?) -> NodeRegistration {
         func told(_ address: String) -> String {
             host.map { SocketAddress.text(address, reachedAt: $0) } ?? address

@@ -45,7 +45,7 @@ extension NodeServer {
         }
     }
 
-    /// Where nobody follows closely yet, or a hand-over is under way, nothing happens.
+    /// Skips groups that have no up-to-date follower, or a leadership transfer under way.
     private func handOver(_ leading: [GroupReplica]) {
         for replica in leading {
             guard let target = replica.bestSuccessor(at: now) else { continue }
@@ -53,7 +53,7 @@ extension NodeServer {
         }
     }
 
-    /// Answers whoever still waits, tells routers that nothing more happens here, and ends the loop.
+    /// Answers the remaining requests, tells routers that nothing more happens here, and ends the loop.
     private func sayGoodbye() {
         reportTelemetry(isLast: true)
         // First: they need not hear of replicas that end.

@@ -1,4 +1,4 @@
-// A data-plane node: its replicas, its disks and everybody who talks to it, on one event loop.
+// A data-plane node: its replicas, its disks and its connections, on one event loop.
 
 import Daemon
 import EventLoop
@@ -22,7 +22,7 @@ import WireProtocol
 final class NodeServer: LoopService {
     static let heartbeatInterval = Nanoseconds.milliseconds(150)
     /// How often routers are told again who leads: a controller that lost sight of a leader has told
-    /// them that nobody does.
+    /// them that there is no leader.
     static let reminderInterval = Nanoseconds.milliseconds(250)
     static let unflushedBytesMax: UInt64 = 64 << 20
     /// A replica that stopped may keep so much of its disk's log, for a version that can go on with it.

@@ -50,7 +50,7 @@ struct FormerRecords {
     private var byteCount = 0
     private var queue: ArraySlice<Task> = []
     private var fetches: [UInt64: Fetch] = [:]
-    /// Of the tasks that are queued or in flight.
+    /// The number per key of the tasks that are queued or in flight.
     private var taskCounts: [Key: Int] = [:]
     private var taskBytes = 0
 

@@ -30,7 +30,7 @@ final class ProgramQueue {
         var misses: [Bytes] = []
         var readAhead = PageReadAheadBudget()
         var notBefore = Instant.origin
-        /// Of all attempts.
+        /// The CPU time of all attempts.
         var cpuTime = Nanoseconds.zero
 
         var byteCount: Int { program.commands.count + (transaction?.byteCount ?? 0) + 256 }

@@ -3,7 +3,7 @@
 import KVBase
 
 struct RecordMisses {
-    /// Of the keys that one evaluation asks for.
+    /// The most bytes of the keys that one evaluation asks for.
     private static let keyBytesMax = 1 << 20
     private static let keyOverheadBytes = 48
     /// What a lookup costs beside the record's bytes.

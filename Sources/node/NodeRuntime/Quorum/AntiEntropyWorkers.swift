@@ -14,7 +14,7 @@ final class AntiEntropyWorkers {
     private struct Kept {
         var replica: ReplicaID
         var keeper: AntiEntropyWorker
-        /// Of the replica's disk.
+        /// The scheduler of the replica's disk.
         let scheduler: DiskScheduler
         var request: IORequest?
         /// Kept until the keeper sends something that is charged.
@@ -34,7 +34,7 @@ final class AntiEntropyWorkers {
 
     private static let tickInterval = Nanoseconds.milliseconds(100)
     private static let lookInterval = Nanoseconds.seconds(1)
-    /// Nobody waits for an answer any more.
+    /// A request is forgotten after this long without a response.
     private static let answerTime = Nanoseconds.seconds(60)
 
     /// Delivers a request to a replica on this node or on the given one.
@@ -46,11 +46,11 @@ final class AntiEntropyWorkers {
     /// By the number that a request had on its way, which no other ever has. For look-up only.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber: UInt64 = 0
-    /// Of all shards that this node has a replica of, as the controllers hear of them.
+    /// The reports of all shards that this node has a replica of, as the controllers hear of them.
     private var reports = SortedRecords<ShardID, (replica: ReplicaID, report: RangeReport)>()
     /// Whose reports are newer than the last heartbeats.
     private var changed: [ShardID] = []
-    /// Of records that are kept for others, as counted last.
+    /// The bytes of the hints that are kept for other replicas, as counted last.
     private(set) var hintBytes: UInt64 = 0
     /// When another node's keeper asked for a shard last, or this node was first there. For look-up only.
     private var heardAt: [ShardID: Instant] = [:]

@@ -29,11 +29,11 @@ final class RangeRefills {
         var at: Instant
     }
 
-    /// Of requests. Those of keepers stay below it.
+    /// Request numbers start here. Those of anti-entropy stay below it.
     private static let firstNumber: UInt64 = 1 << 63
     /// With this a page has no more records than one that a new owner gets.
     private static let pageBytesMax: UInt32 = 96 << 10
-    /// Nobody waits for an answer any more.
+    /// A request is forgotten after this long without a response.
     private static let answerTime = Nanoseconds.seconds(60)
     /// Owners are named that keep a shard waiting for so long.
     private static let silenceMax = Nanoseconds.seconds(5)

@@ -24,9 +24,9 @@ final class RangeStore {
     private(set) var ranges = SortedRecords<ShardID, HeldRange>()
     /// For look-up only.
     private var sums: [ShardID: KeySums] = [:]
-    /// Have deletes that nobody needs, as far as is known.
+    /// The shards with deletes that can be purged, as far as is known.
     private(set) var clearable: [ShardID] = []
-    /// Of each shard the oldest delete that is kept, unless it has to be looked up, and the newest that there ever was.
+    /// For each shard the oldest delete that is kept, unless it has to be looked up, and the newest that there ever was.
     private var oldestDeletes: [ShardID: Sequencer] = [:]
     private var newestDeletes: [ShardID: Sequencer] = [:]
     /// Below these the list of deletes is empty: what was taken off it is slow to pass.
@@ -34,7 +34,7 @@ final class RangeStore {
     /// Their new parts are being counted.
     private var counting: [ShardID] = []
 
-    // Of the batch under construction.
+    // These describe the batch under construction.
     private var changedRanges: Set<ShardID> = []
     private var changedParts: Set<PartID> = []
     private var isChanged = false

@@ -63,7 +63,7 @@ extension ReplicaStore {
             _ = try changes.contents.state.apply(.createShard(owned), sequencer: sequencer)
             changes.changedState = true
             if changes.notesChanges { note(.createShard(owned), sequencer, nil) }
-            // Of an earlier stay.
+            // Clear the records from an earlier stay of the shard.
             if known != nil { clear(range(of: owned)) }
         } else if !held.isMember, known?.isMember == true {
             ranges.clear(owned.shard.id, isKept: true, in: &changes.batch)
@@ -167,7 +167,7 @@ extension ReplicaStore {
 
     // MARK: Deletes that are over
 
-    /// Forgets some that nobody needs any more.
+    /// Purges some deletes that no replica needs any more.
     func forgetDeletes(count: Int) throws(DatabaseError) {
         guard let ranges, let shard = ranges.clearable.first else { return }
         guard let held = ranges[shard], held.isMember else { return ranges.didClear(shard) }

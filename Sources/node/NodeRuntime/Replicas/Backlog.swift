@@ -9,9 +9,9 @@ struct Backlog {
     private enum Replay { case toCome, underWay, done }
 
     private(set) var entries: [LogEntry] = []
-    /// Of their payloads.
+    /// The bytes of their payloads.
     private(set) var byteCount = 0
-    /// Of the payloads of all entries before them.
+    /// The bytes of the payloads of all entries before them.
     private(set) var appliedBytes = 0
     /// When the first and the last of `entries` came.
     private(set) var firstCame = Instant.origin

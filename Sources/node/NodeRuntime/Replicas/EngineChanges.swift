@@ -10,17 +10,17 @@ import ValueCore
 
 /// One per event loop, lent to one store at a time: from `ReplicaStore.begin` to `commit`.
 final class EngineChanges {
-    /// How one operation ended, for whoever waits for it once the batch is in the engine.
+    /// How one operation ended, for its response once the batch is in the engine.
     struct Outcome {
         var waiter: Waiter
         var error: DatabaseError?
         var found: Bool
         var sequencer: Sequencer
-        /// Of an update or a transaction.
+        /// The response of an update or a transaction.
         var answer: Bytes
         /// When the entry with it was proposed.
         var proposed: Instant
-        /// Of a write that a former leader had logged, whose router may ask here.
+        /// The number of a write that a former leader had logged, whose router may ask here.
         var inherited: RequestNumber?
         var previous: SettledWrites.PreviousRecord?
     }
@@ -64,7 +64,7 @@ final class EngineChanges {
     /// When the entry at hand was proposed here, if it was.
     @exclusivity(unchecked) var proposed = Instant.origin
     @exclusivity(unchecked) var outcomes: [Outcome] = []
-    /// Of the `previous` of `outcomes`.
+    /// The bytes of the `previous` of `outcomes`.
     var previousBytes = 0
     /// Numbered writes that took effect, or whose condition did not hold.
     @exclusivity(unchecked) var settled: [RequestNumber] = []
@@ -76,7 +76,7 @@ final class EngineChanges {
     @exclusivity(unchecked) var notesChanges = false
     /// In order. What is copied here from elsewhere is none.
     private(set) var noted: [NotedChange] = []
-    /// Of quorum shards, in order, where changes are noted.
+    /// The floors of quorum shards, in order, where changes are noted.
     var notedFloors: [RecordChange] = []
     /// What changes are noted with where records have other sequencers than the log: without a
     /// leader, and when an inline hash is converted.
@@ -90,7 +90,7 @@ final class EngineChanges {
 
     /// While a large transaction is applied, which is the first entry of its batch.
     @exclusivity(unchecked) var fetched: FetchedRecords?
-    /// Of the values that were looked at.
+    /// The bytes of the values that were looked at.
     @exclusivity(unchecked) private var readBytes = 0
     @exclusivity(unchecked) private var touched = TouchedKeys()
     /// Ranges that the batch deletes before it writes to them.

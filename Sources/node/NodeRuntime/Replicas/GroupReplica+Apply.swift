@@ -240,7 +240,7 @@ extension GroupReplica {
                     "each step of an entry has one waiter")
                 node.costs.didApply(
                     writes: Int(batch.count), bytes: payload.count, isQuorum: !isLed)
-                // Nobody waits for what a restart replays.
+                // No router waits for what a restart replays.
                 let isAsked =
                     isInherited
                     && batch.base.time + SettledWrites.ageInterval.count > context.versionTime

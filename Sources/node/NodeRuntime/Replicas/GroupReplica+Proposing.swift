@@ -123,7 +123,7 @@ extension GroupReplica {
         for waiter in node.responder.unconfirmed.refuseAll(of: group) { answerNotLeader(waiter) }
     }
 
-    /// Gives up on requests that were logged in a leadership which is over: nobody told what became
+    /// Gives up on requests that were logged in a leadership which is over: no later entry has shown what became
     /// of them.
     func failOrphans() { failLogged(Self.leadershipLost) }
 

@@ -10,7 +10,7 @@ import WireProtocol
 
 extension GroupReplica {
     /// Answers with what is applied here, and how old that may be. Such a read has no place among the writes of its
-    /// key. Whoever cannot answer says so as one that does not lead, and the router asks another replica. False: it has
+    /// key. A replica that cannot answer says so as one that does not lead, and the router asks another replica. False: it has
     /// to come again.
     func takeStale(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         do throws(DatabaseError) {
@@ -62,7 +62,7 @@ extension GroupReplica {
             var found: StoredRecord?
             if let bytes {
                 guard let record = StoredRecord(bytes) else { return nil }
-                // What is over by the clock of this node alone is over for whoever asks it.
+                // What is over by the clock of this node alone is over for the clients that read from it.
                 if case .there = time.standing(of: record.value), !record.isTombstone {
                     found = record
                 }

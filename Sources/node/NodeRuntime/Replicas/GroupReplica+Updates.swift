@@ -88,7 +88,7 @@ extension GroupReplica {
         return writer.take()
     }
 
-    /// Log entries with such operations are unknown to the first release. Whoever sends one knows of the level already,
+    /// Log entries with such operations are unknown to the first release. A router that sends one knows of the format version already,
     /// and this node does in a moment.
     private func checkLevel() throws(DatabaseError) {
         guard context.level < .loggedUpdates else { return }

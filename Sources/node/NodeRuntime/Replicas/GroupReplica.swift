@@ -37,7 +37,7 @@ final class GroupReplica: HostedReplica {
     /// How long a replica that stopped to lead keeps the requests that it logged: the next leader
     /// commits them, or replaces them, within some round trips. Well below the routers' deadline.
     static let orphansKept = Nanoseconds.seconds(1)
-    /// The answer to whoever waits for an entry that this leader may not see committed.
+    /// The response to the requests in an entry that this leader may not see committed.
     static let leadershipLost = DatabaseError(
         .unknownOutcome, "the leader changed before the request completed")
 
@@ -56,7 +56,7 @@ final class GroupReplica: HostedReplica {
 
     @exclusivity(unchecked) var backlog = Backlog()
     @exclusivity(unchecked) var isDirty = false
-    /// Why nothing happens here any more: the disk, an entry that nobody knows, or the end of the node
+    /// Why nothing happens here any more: the disk, an unknown entry, or the end of the node
     /// or of the replica.
     @exclusivity(unchecked) private(set) var failure: DatabaseError?
     var isFailed: Bool { if case .some = failure { true } else { false } }
@@ -132,10 +132,10 @@ final class GroupReplica: HostedReplica {
     /// Its log is up to date, but it needs a snapshot nevertheless.
     var needsResync: Bool { store.isSuspect || handovers.isStranded }
 
-    /// Somebody waits for an entry in the log.
+    /// A request waits for an entry in the log.
     var hasLoggedRequests: Bool { requests.hasLogged }
 
-    /// Somebody may wait for what is committed to be applied here. Other replicas let it wait on purpose.
+    /// A request may wait for what is committed to be applied here. Other replicas let it wait on purpose.
     var isAwaited: Bool { isLeader || hasLoggedRequests }
 
     /// Counts a request for one record; `store.key` holds its key. What is carried out again
@@ -327,7 +327,7 @@ final class GroupReplica: HostedReplica {
         end(DatabaseError(.unavailable, "the disk of group \(group) failed: \(error.message)"))
     }
 
-    /// Nothing happens here any more; whoever waits is told `error`.
+    /// Stops the replica for good, and fails its waiting requests with `error`.
     func end(_ error: DatabaseError) {
         failure = error
         failWaiters(Self.outcomeUnknown(error))
@@ -340,7 +340,7 @@ final class GroupReplica: HostedReplica {
     }
 
     /// Its group is another one now. Nothing waits for the end of its log, which may go when the disk's grows long:
-    /// what was answered is in the engine of whoever led.
+    /// what was answered is in the engine of the former leader.
     func setAside() {
         committedElsewhere = core.lastPosition.index
         end(

@@ -227,7 +227,7 @@ struct ListMerge: Sendable {
                 let order = former.routedKey.withUnsafeBytes { compareBytes($0, routedKey) }
                 if order > 0 { break }
                 overlay.removeFirst()
-                // Of one key the newer record counts, be it deleted or over.
+                // For one key the newer record counts, be it deleted or over.
                 if order == 0, former.sequencer <= record.sequencer { break }
                 guard add(former) else { return false }
                 if order == 0 { return true }

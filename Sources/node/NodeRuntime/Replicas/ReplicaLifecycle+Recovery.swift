@@ -182,7 +182,7 @@ extension ReplicaLifecycle {
                 try store.engine.checkpoint()
             }
         case .logBehind where isAlone && store.ranges == nil:
-            // Nobody else has more.
+            // No other replica can have a longer log.
             context.log.warning(
                 "the log is older than the storage engine: the replica resumes from the engine's state",
                 [LogField("group", recovered.group), LogField("path", disk.path)])

@@ -153,7 +153,7 @@ final class ReplicaLifecycle {
             return
         }
         // It is about to hand over, or to lose the majority of a group that is dissolved: what it took
-        // is still to be answered. The controller repeats. One that is alone has nobody to wait for.
+        // is still to be answered. The controller repeats. A sole member has no successor to wait for.
         guard !replica.isLeader || replica.isFailed || replica.core.membership.all.count == 1
         else {
             controllers.finish(

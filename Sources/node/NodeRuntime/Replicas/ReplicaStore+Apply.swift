@@ -12,7 +12,7 @@ import ValueCore
 extension ReplicaStore {
     // MARK: Records
 
-    /// `waiter`: whoever is to hear of the outcome, if it is answered here. `inherited`: the operation's number, when a
+    /// `waiter`: the request that is to hear of the outcome, if it is answered here. `inherited`: the operation's number, when a
     /// former leader had logged it.
     func apply(
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
@@ -72,7 +72,7 @@ extension ReplicaStore {
         (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
     }
 
-    /// Nobody waits for it.
+    /// It needs no response.
     func apply(_ record: ImportedRecord) throws(DatabaseError) {
         let shards = changes.contents.state.shards
         guard let owned = shards.importing(record.shard, record.epoch),

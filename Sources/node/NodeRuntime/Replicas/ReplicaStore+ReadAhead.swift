@@ -1,7 +1,7 @@
 // Which records requests and entries are going to read, by their storage keys.
 //
 // A key too many or too few costs time and changes no result. So what cannot be decoded or located has none here:
-// whoever carries it out says what is wrong with it.
+// executing it reports the error.
 
 import KVBase
 import NodeCore
@@ -24,7 +24,7 @@ extension ReplicaStore {
         if !request.content.mayChange { addKey(request.content, in: request.shard, to: &wanted) }
     }
 
-    /// `isAwaited`: somebody hears from this replica whether there was a record before.
+    /// `isAwaited`: a client hears from this replica whether there was a record before.
     func addKeysRead(applying step: LoggedStep, isAwaited: Bool, to wanted: inout WantedKeys) {
         switch step {
         case .write(let operation) where operation.code == .transact:

@@ -79,7 +79,7 @@ extension ReplicaStore {
         let end = changes.workBytes + Self.transactionWorkMax
         answers.write(UInt32(transaction.encodedCount - transaction.effects.count))
         let joined = JoinedUpdates.all(in: transaction)
-        /// Of operations that were carried out with an earlier one, by their places.
+        /// The results of operations that were carried out with an earlier one, by their places.
         var early: [Int: Bytes] = [:]
         for (place, var operation) in transaction.operations.enumerated() {
             operation.flags.formUnion(whole.flags.intersection(.previousImported))

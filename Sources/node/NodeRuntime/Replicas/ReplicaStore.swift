@@ -21,10 +21,10 @@ struct StoreContents {
     var importHints = ImportHints()
 }
 
-/// The records of one replica and the state of its group. Nobody else writes to them, and what is said of
+/// The records of one replica and the state of its group. No other type writes to them, and what is said of
 /// them here is what the engine holds: changes are made to `EngineChanges`, and count once that is written.
 ///
-/// Calls nobody but its `readers`: who asked is told what came of it. A class, for a read that hands out what the engine
+/// It calls only its `readers`, and returns outcomes to the caller. A class, for a read that hands out what the engine
 /// holds would otherwise copy all of this.
 final class ReplicaStore {
     let group: GroupID
@@ -37,7 +37,7 @@ final class ReplicaStore {
     private(set) var imports: [ShardID]
     /// The `byteCount` of the state.
     private(set) var stateBytes: Int
-    /// Of a replica that follows no leader.
+    /// Nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
     var readers = SnapshotReaders()
     /// While another replica is being filled.
@@ -70,7 +70,7 @@ final class ReplicaStore {
     var sweeps: [KeyRange] { contents.sweeps }
     var isSuspect: Bool { contents.isSuspect }
 
-    /// Of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
+    /// The size of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
     var estimatedDiskBytes: UInt64? {
         engine.estimatedBytes(in: [StorageLayout.records(id)])?.first
     }

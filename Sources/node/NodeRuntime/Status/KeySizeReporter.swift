@@ -105,7 +105,7 @@ final class KeySizeReporter {
 /// A part of the page `/debug/who`. Growth is in bytes per second.
 struct KeySizeReport: Sendable {
     var keys: [(database: DatabaseID, line: KeyRanking.Line)] = []
-    /// Of the shards that this node leads.
+    /// The growth of the shards that this node leads.
     var tables: [(table: TableID, growth: Int)] = []
 
     /// The fields of a JSON object, without its braces.

@@ -24,7 +24,7 @@ final class LoadReporter {
         self.vitals = vitals
     }
 
-    /// Of the groups that are led here, or have no leader, in order of their ids.
+    /// The totals of the groups that are led here, or have no leader, in order of their ids.
     var groupTotals: [LoadMeter.GroupTotals] {
         replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(

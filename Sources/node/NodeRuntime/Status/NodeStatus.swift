@@ -44,7 +44,7 @@ final class NodeStatus: Sendable {
         /// Data directories that could not be opened.
         var lostDisks: [String] = []
         var load = LoadReport(groups: [], shards: [])
-        /// Of the groups led here that are asked most.
+        /// The totals of the groups led here that are asked most.
         var groups: [LoadMeter.GroupTotals] = []
         var tableTimes = CPUSeries()
         var commandTimes = CPUSeries()
@@ -66,7 +66,7 @@ final class NodeStatus: Sendable {
         /// Log entries proposed here and not applied.
         var proposalsPending = 0
         var readCounts = LSMReadCounts()
-        /// Of the data; nil when the node has no place for one.
+        /// The state of the data backup; nil when the node has no destination for one.
         var backup: BackupReport?
     }
 
@@ -97,7 +97,7 @@ final class NodeStatus: Sendable {
     enum Service: Equatable, Sendable {
         case leader(NodeID)
         case nobody
-        /// Of quorum tables.
+        /// The group belongs to a quorum table, and all its owners serve.
         case owners
         /// The replica has failed.
         case unknown

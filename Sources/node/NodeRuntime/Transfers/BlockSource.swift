@@ -29,10 +29,10 @@ protocol BlockSource: Sendable {
 struct Pulled: Sendable {
     var blocks: [RecordBlock]
     var summary: Bytes
-    /// Of the source's disk.
+    /// The load of the source's disk.
     var load: PeerLoad
 
-    /// Of keys and values.
+    /// The bytes of keys and values.
     var byteCount: Int { blocks.reduce(0) { $0 + $1.byteCount } }
 }
 

@@ -17,7 +17,7 @@ final class PullServer {
     private let replicas: any ReplicaLookup
     /// Returns the side of a running replica that takes part in a kind of transfer.
     private let party: (GroupID, TransferKind) -> (any TransferParty)?
-    /// Of the pulls being read for other nodes, by a number of this server.
+    /// The connections of the pulls being read for other nodes, by a number of this server.
     private var connections: [UInt64: RPCConnection] = [:]
     private var nextNumber: UInt64 = 0
     private var openPulls = 0

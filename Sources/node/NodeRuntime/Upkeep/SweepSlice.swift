@@ -9,7 +9,7 @@ struct SweepSlice: Sendable {
     struct Found: Sendable {
         /// The storage key.
         var key: Bytes
-        /// Of the whole record.
+        /// The size of the whole record.
         var byteCount: Int
     }
 
