@@ -3,27 +3,27 @@ import NodeCore
 import QuorumCore
 import Testing
 
-@Suite struct KeeperChoiceTests {
+@Suite struct AntiEntropyChoiceTests {
     private let settled = QuorumPlacement(
         epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2), ReplicaID(3)],
         substitutes: [ReplicaID(5)])
 
     /// Those of `up` that take the role.
-    private func keepers(_ placement: QuorumPlacement, _ level: FormatVersion, up: [UInt32])
+    private func antiEntropy(_ placement: QuorumPlacement, _ level: FormatVersion, up: [UInt32])
         -> [UInt32]
     {
         let replicas = up.map { ReplicaID($0) }
         return up.filter { number in
-            placement.isKeeper(ReplicaID(number), at: level) { replicas.contains($0) }
+            placement.runsAntiEntropy(ReplicaID(number), at: level) { replicas.contains($0) }
         }
     }
 
     @Test(arguments: [FormatVersion.fifth, .sixth]) func theFirstOwnerThatIsUpIsTheKeeper(
         level: FormatVersion
     ) {
-        #expect(keepers(settled, level, up: [1, 2, 3, 4, 5]) == [1])
-        #expect(keepers(settled, level, up: [2, 3, 5]) == [2])
-        #expect(keepers(settled, level, up: [4, 5]).isEmpty)
+        #expect(antiEntropy(settled, level, up: [1, 2, 3, 4, 5]) == [1])
+        #expect(antiEntropy(settled, level, up: [2, 3, 5]) == [2])
+        #expect(antiEntropy(settled, level, up: [4, 5]).isEmpty)
     }
 
     @Test(arguments: [FormatVersion.fifth, .sixth])
@@ -32,11 +32,11 @@ import Testing
         for one in filling.owners {
             for other in filling.owners where other != one {
                 #expect(
-                    filling.keeper(one, yieldsTo: other, at: level)
-                        != filling.keeper(other, yieldsTo: one, at: level))
+                    filling.worker(one, yieldsTo: other, at: level)
+                        != filling.worker(other, yieldsTo: one, at: level))
             }
         }
-        #expect(filling.keeper(ReplicaID(3), yieldsTo: ReplicaID(2), at: level))
+        #expect(filling.worker(ReplicaID(3), yieldsTo: ReplicaID(2), at: level))
     }
 
     @Test func onlyANewOwnerThatIsBeingFilledTakesOverEarly() {
@@ -51,9 +51,9 @@ import Testing
 
     @Test func ownersThatStayComeFirstFromTheSixthLevel() {
         let filling = settled.filling(ReplicaID(4), for: ReplicaID(1))
-        #expect(keepers(filling, .fifth, up: [1, 2, 3, 4]) == [1])
-        #expect(keepers(filling, .sixth, up: [1, 2, 3, 4]) == [2])
-        #expect(keepers(filling, .sixth, up: [1, 4]) == [1])
-        #expect(keepers(filling, .sixth, up: [4]) == [4])
+        #expect(antiEntropy(filling, .fifth, up: [1, 2, 3, 4]) == [1])
+        #expect(antiEntropy(filling, .sixth, up: [1, 2, 3, 4]) == [2])
+        #expect(antiEntropy(filling, .sixth, up: [1, 4]) == [1])
+        #expect(antiEntropy(filling, .sixth, up: [4]) == [4])
     }
 }

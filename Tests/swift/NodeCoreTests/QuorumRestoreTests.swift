@@ -68,13 +68,13 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
     }
 }
 
-@Suite struct RangeRefillTests {
+@Suite struct QuorumRestoreTests {
     private static let owners = [ReplicaID(1), ReplicaID(2), ReplicaID(3)]
     private let settled = QuorumPlacement(epoch: Epoch(2), owners: owners, substitutes: [])
     private let entries = [RecordPage.Entry(key: [1], record: QuorumRecord(at(1), value: [7]))]
 
     private func store(
-        _ refill: inout RangeRefill, on replicas: [UInt32], _ placement: QuorumPlacement,
+        _ refill: inout QuorumRestore, on replicas: [UInt32], _ placement: QuorumPlacement,
         _ terms: QuorumPolicy = QuorumPolicy(), awaited: [ReplicaID] = []
     ) {
         _ = refill.due(in: placement, now: .origin)
@@ -84,8 +84,8 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
         refill.advance(in: placement, terms, awaited: awaited)
     }
 
-    private func begun() -> RangeRefill {
-        var refill = RangeRefill(of: .all)
+    private func begun() -> QuorumRestore {
+        var refill = QuorumRestore(of: .all)
         refill.read(entries, from: [], to: [5])
         return refill
     }
@@ -95,7 +95,7 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
         store(&refill, on: [1, 2], settled, awaited: Self.owners)
         #expect(refill.cursor == [] && refill.wanted == nil)
         let early = refill.due(in: settled, now: .origin)
-        let again = refill.due(in: settled, now: .origin + RangeRefill.patience)
+        let again = refill.due(in: settled, now: .origin + QuorumRestore.patience)
         #expect(early == nil && again?.owners == [ReplicaID(3)])
         store(&refill, on: [], settled, awaited: [ReplicaID(1), ReplicaID(2)])
         #expect(refill.wanted == [5] && refill.records == 1)
@@ -158,7 +158,7 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
     }
 
     @Test func aShardWithoutRecordsIsWhole() {
-        var refill = RangeRefill(of: .all)
+        var refill = QuorumRestore(of: .all)
         refill.read([], from: [], to: nil)
         #expect(refill.cursor == nil)
     }

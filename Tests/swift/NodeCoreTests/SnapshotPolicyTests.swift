@@ -4,7 +4,7 @@ import ReplicationCore
 import ShardCore
 import Testing
 
-struct FillPolicyTests {
+struct SnapshotPolicyTests {
     private func at(_ seconds: UInt64) -> Instant { .origin + .seconds(seconds) }
 
     @Test func rangeSetsAgreeWithSetsOfKeys() {
@@ -33,7 +33,7 @@ struct FillPolicyTests {
     }
 
     @Test func recordsAreDroppedOnlyIfThatMakesEnoughRoom() {
-        var room = FillRoom()
+        var room = SnapshotCapacity()
         (room.freeBytes, room.reservedBytes, room.oldBytes, room.neededBytes) = (40, 10, 60, 30)
         #expect(room.verdict == .fits)
         room.neededBytes = 60
@@ -46,16 +46,16 @@ struct FillPolicyTests {
 
     @Test(arguments: ["none", "majority", "size", "pause", "another fill", "room"])
     func anObstacleRestartsTheWaitBeforeRecordsAreDropped(obstacle: String) {
-        var admission = FillAdmission()
+        var admission = SnapshotAdmission()
         var firstDrop: UInt64?
         for second: UInt64 in 1...9 {
             let present = second == 3 ? obstacle : "none"
-            var lease = FillLease()
+            var lease = SnapshotLease()
             lease.groupBytes = 60 << 20
             lease.hasMajority = present != "majority"
             lease.isSizeComplete = present != "size"
             lease.isPaused = present == "pause"
-            var room = FillRoom()
+            var room = SnapshotCapacity()
             room.freeBytes = present == "room" ? 90 << 20 : 40 << 20
             room.oldBytes = 60 << 20
             admission.review(
@@ -68,7 +68,7 @@ struct FillPolicyTests {
     }
 
     @Test func aCopyWithoutRoomAsksForUnusedSpaceAtOnceAndThenLessOften() {
-        var (admission, lease, room) = (FillAdmission(), FillLease(), FillRoom())
+        var (admission, lease, room) = (SnapshotAdmission(), SnapshotLease(), SnapshotCapacity())
         lease.groupBytes = 60 << 20
         let seconds = (UInt64(1)...50).filter { second in
             room.freeBytes = (3...40).contains(second) ? 40 << 20 : 90 << 20
@@ -80,7 +80,7 @@ struct FillPolicyTests {
 
     @Test func aCopyClaimsItsRestAndLeavesOtherClaimsAlone() {
         let unit: UInt64 = 1 << 20
-        var (admission, lease, room) = (FillAdmission(), FillLease(), FillRoom())
+        var (admission, lease, room) = (SnapshotAdmission(), SnapshotLease(), SnapshotCapacity())
         (lease.groupBytes, room.freeBytes) = (60 * unit, 100 * unit)
         admission.review(lease, room: room, copiedBytes: 0, otherClaims: 50 * unit, now: at(1))
         #expect(admission.claimedBytes == 0 && admission.shortage != nil)
@@ -94,8 +94,8 @@ struct FillPolicyTests {
         let all = (UInt32(1)...5).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
         func renewed(
             _ place: Int, match: UInt64 = 20, silence: UInt64 = 0, outgoing: [Member] = []
-        ) -> FillLease {
-            var lease = FillLease()
+        ) -> SnapshotLease {
+            var lease = SnapshotLease()
             (lease.leader, lease.floor) = (ReplicaID(1), LogIndex(5))
             lease.renew(
                 [.init(member: all[place], match: LogIndex(match), silence: .seconds(silence))],
@@ -112,7 +112,7 @@ struct FillPolicyTests {
 
     @Test func aNewReplicaPullsOnlyFromTrustedFollowersAndTheLeader() {
         func sources(trusted: [UInt32]?) -> [UInt32] {
-            FillSources.candidates(
+            SnapshotSources.candidates(
                 leader: NodeID(1), followers: [NodeID(2), NodeID(3), NodeID(4)],
                 trusted: trusted?.map { NodeID($0) }, isNear: { $0 == NodeID(3) }
             ).map(\.rawValue)
@@ -123,7 +123,7 @@ struct FillPolicyTests {
     }
 
     @Test func aLeaderThatIsBeingReplacedIsTheLastResort() {
-        var sources = FillSources()
+        var sources = SnapshotSources()
         let chosen = (UInt64(0)...3).map { second in
             let now = Instant.origin + .seconds(second)
             sources.didFail(NodeID(2), after: .zero, now: now)
@@ -160,7 +160,7 @@ struct FillPolicyTests {
     }
 
     @Test func onlyUsableRecordsFulfilALease() {
-        var (order, lease) = (FillOrder(), FillLease())
+        var (order, lease) = (SnapshotOrder(), SnapshotLease())
         lease.floor = LogIndex(5)
         let applied = LogPosition(index: LogIndex(5), term: Term(1))
         func answer(_ usable: LogPosition?) -> LogPosition? {
@@ -178,7 +178,7 @@ struct FillPolicyTests {
 
     @Test(arguments: [false, true], [UInt64(4), 5])
     func aResyncThatDoesNotFitYieldsToWrites(hasMajority: Bool, applied: UInt64) {
-        var (order, lease) = (FillOrder(), FillLease())
+        var (order, lease) = (SnapshotOrder(), SnapshotLease())
         (lease.floor, lease.hasMajority) = (LogIndex(5), hasMajority)
         _ = order.receive(lease, from: NodeID(1), usable: nil, now: at(1))
         let isPostponed = order.postponeResync(applied: LogIndex(applied), now: at(1))
@@ -188,7 +188,7 @@ struct FillPolicyTests {
 
     @Test func aFailedSourceIsAvoidedWhileThereAreOthers() {
         let nodes = [NodeID(1), NodeID(2)]
-        var sources = FillSources()
+        var sources = SnapshotSources()
         sources.didFail(nodes[0], after: .seconds(5), now: at(10))
         #expect(sources.choose(from: nodes, staysWithLast: false, now: at(20)) == nodes[1])
         #expect(sources.choose(from: [nodes[0]], staysWithLast: false, now: at(10)) == nil)
@@ -199,7 +199,7 @@ struct FillPolicyTests {
     }
 
     @Test func aLargeCopyWaitsLongerBeforeItStartsAgain() {
-        var sources = FillSources()
+        var sources = SnapshotSources()
         let answers = [
             sources.leaderCannotContinue(copiedBytes: 0, now: at(1)),
             sources.leaderCannotContinue(copiedBytes: 1 << 40, now: at(100)),
@@ -222,18 +222,20 @@ struct FillPolicyTests {
     }
 
     @Test func noticesSurviveTheWireAndTruncatedOnesAreRefused() throws {
-        var lease = FillLease()
+        var lease = SnapshotLease()
         (lease.id, lease.followers, lease.groupBytes, lease.isPaused) = (7, [NodeID(2)], 9, true)
-        let notices: [FillNotice] = [
+        let notices: [SnapshotNotice] = [
             .request, .lease(lease), .progress(lease: 7, view: LogIndex(3), bytes: 4),
             .done(lease: 7, position: LogPosition(index: LogIndex(3), term: Term(2))),
             .keepJournal(after: LogIndex(3)), .releaseJournal,
         ]
         for notice in notices {
             let bytes = notice.encoded(target: ReplicaID(5))
-            let (target, decoded) = try FillNotice.decode(bytes)
+            let (target, decoded) = try SnapshotNotice.decode(bytes)
             #expect(target == ReplicaID(5) && decoded == notice)
-            #expect(throws: DatabaseError.self) { try FillNotice.decode(Bytes(bytes.dropLast())) }
+            #expect(throws: DatabaseError.self) {
+                try SnapshotNotice.decode(Bytes(bytes.dropLast()))
+            }
         }
     }
 }

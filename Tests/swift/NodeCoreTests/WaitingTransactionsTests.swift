@@ -114,7 +114,7 @@ struct WaitingTransactionsTests {
         for _ in 0..<2 { for token in leader.ask().tokens { leader.waiting.pass(token) } }
         let asked = leader.ask()
         for token in asked.tokens {
-            if leader.waiting.hasRoomToLog {
+            if leader.waiting.canLogMore {
                 leader.waiting.didLog(token, bytes: 1 << 20, in: LogIndex(1))
             } else {
                 leader.waiting.putBack(token)

@@ -100,7 +100,7 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
         let claim = operation(.claim(table, into: ShardID(2)), flags: .keepsSequencer)
         let before = fixture.store.state.applied
         try fixture.apply(last: fixture.at(106)) { store in
-            store.changes.notesChanges = true
+            store.changes.recordsChanges = true
             try fixture.with(claim) { try store.apply($0, fixture.at(106), .noOne) }
         }
         #expect(fixture.store.changes.noted.map(\.sequencer) == [fixture.at(106), fixture.at(106)])

@@ -51,7 +51,7 @@ import ValueCore
         let (replicas, changes) = (GroupReplicas(), EngineChanges())
         let lifecycle = ReplicaLifecycle(
             context, replicas: replicas, disks: [parts.disk], changes: changes,
-            garbage: GarbageCollection(),
+            garbage: GarbageCollector(),
             backup: BackupAgent(
                 context, replicas: replicas, disks: [parts.disk], changes: changes,
                 memoryBytes: 1 << 30),
@@ -79,7 +79,7 @@ import ValueCore
         let controllers = ControllerLinks(context)
         let quorum = QuorumService(
             context, replicas: replicas, sessions: sessions, controllers: controllers,
-            sizes: makeMaintenance().sizes, restores: ArchiveReads(context, replicas: replicas))
+            sizes: makeMaintenance().sizes, archiveReads: ArchiveReads(context, replicas: replicas))
         let intake = RequestIntake(
             context, replicas: replicas, sessions: sessions,
             responder: Responder(
@@ -135,7 +135,7 @@ import ValueCore
     }
 
     @Test func garbageWaitsWhileASnapshotIsInstalled() {
-        let garbage = GarbageCollection()
+        let garbage = GarbageCollector()
         data.store.discard(StoreID(8))
         garbage.add(replica)
         data.store.isSwitching = true
@@ -163,7 +163,7 @@ import ValueCore
     @Test func aSourceKeepsItsJournalUntilTheTargetReleasesIt() {
         let target = Member(replica: ReplicaID(2), node: NodeID(2))
         let membership = Membership(voters: [target])
-        let source = FillSource(of: data.store, on: parts.disk, context)
+        let source = SnapshotSource(of: data.store, on: parts.disk, context)
         source.keepJournal(after: .none, for: target.replica)
         source.tick(context.now, membership: membership)
         #expect(data.store.journal != nil)
@@ -172,8 +172,8 @@ import ValueCore
         #expect(data.store.journal == nil && source.isIdle)
     }
 
-    private func makePulledSnapshots() -> ReplicaFills {
-        ReplicaFills(
+    private func makePulledSnapshots() -> SnapshotTransfers {
+        SnapshotTransfers(
             replica, context,
             transfers: Transfers(context, replicas: parts.replicas) { _, _ in nil },
             sizes: makeMaintenance().sizes, otherClaims: { [] })

@@ -17,7 +17,7 @@ extension StoreFixture {
         _ run: GroupRun, at time: UInt64, _ body: (ReplicaStore) throws -> Void
     ) throws -> AppliedChanges {
         try apply(last: at(time)) { store in
-            store.changes.notesChanges = true
+            store.changes.recordsChanges = true
             try body(store)
         }
         let changes = store.changes

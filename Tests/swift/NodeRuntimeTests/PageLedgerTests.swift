@@ -76,13 +76,13 @@ import Testing
         let ledger = PageLedger()
         #expect(try look(ledger, demand()) == Look(nil, 2, wasAsked: false))
         for part in [range(0, 5), range(5, nil)] {
-            ledger.note(run(.created(.range), part), ChangeList())
+            ledger.record(run(.created(.range), part), ChangeList())
         }
         #expect(try look(ledger, demand()) == Look(nil, 0, wasAsked: false))
         let large = RecordChange(
             table: table, key: [7], sequencer: .zero,
             record: Bytes(repeating: 0, count: Int(PageIndex.changedBytesMin) + 1))
-        ledger.note(run(), ChangeList([large]))
+        ledger.record(run(), ChangeList([large]))
         #expect(try look(ledger, demand()) == Look(range(5, nil), 1, wasAsked: false))
     }
 
@@ -117,7 +117,7 @@ import Testing
     /// Pages in front of it lead nowhere.
     @Test func aGapAsksForNewPages() throws {
         let ledger = PageLedger()
-        ledger.note(run(.created(.range)), ChangeList())
+        ledger.record(run(.created(.range)), ChangeList())
         #expect(try look(ledger, demand()) == Look(nil, 0, wasAsked: false))
         let pages = [page(range(0, 3), at: 19), page(range(3, nil), at: 20), page(.all, of: 2)]
         #expect(
@@ -130,7 +130,7 @@ import Testing
     /// Objects were deleted from outside. In turn: no shard keeps the others waiting.
     @Test func whatIsToBeRenewedIsCopied() throws {
         let ledger = PageLedger()
-        ledger.note(run(.created(.range)), ChangeList())
+        ledger.record(run(.created(.range)), ChangeList())
         ledger.renew(range(2, 9), of: table, in: group)
         for due in [range(2, 5), range(5, 9), range(2, 5)] {
             #expect(try look(ledger, demand()) == Look(due, 2, wasAsked: false))
@@ -140,8 +140,8 @@ import Testing
     /// A shard that moved here has pages of the group that it came from.
     @Test func pagesOfAFormerOwnerCount() throws {
         let ledger = PageLedger()
-        ledger.note(run(.created(.range)), ChangeList())
-        ledger.note(run(.fenced(to: GroupID(2), floor: .zero)), ChangeList())
+        ledger.record(run(.created(.range)), ChangeList())
+        ledger.record(run(.fenced(to: GroupID(2), floor: .zero)), ChangeList())
         _ = try look(ledger, demand(epoch: 5))
         #expect(
             try look(ledger, demand(epoch: 5), pages: [page(.all, of: 2)])

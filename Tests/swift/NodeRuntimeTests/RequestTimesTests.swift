@@ -11,7 +11,7 @@ import Testing
         _ count: Int, _ kind: RequestKind = .get, received: UInt32, _ result: RequestResult = .ok
     ) {
         let waiter = Waiter(slot: 0, generation: 1, token: 0, received: received, kind: kind)
-        for _ in 0..<count { times.note(waiter, result) }
+        for _ in 0..<count { times.record(waiter, result) }
     }
 
     @Test mutating func answersThatAreAlikeAreCountedTogether() {
@@ -31,7 +31,7 @@ import Testing
         answer(slow, received: 0)
         answer(1_000 - slow, received: now.microseconds - 100)
         times.endTurn(at: now, busyNanoseconds: 0)
-        times.noteDisturbance(at: now)
+        times.recordDisturbance(at: now)
         times.advance(to: now)
         #expect(times.strain > 0 && (times.strain > 100) == (slow > 10))
     }

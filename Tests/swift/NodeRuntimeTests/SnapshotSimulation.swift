@@ -8,7 +8,7 @@ import StorageAPI
 
 @testable import NodeRuntime
 
-final class CollectedRecords: FillSink {
+final class CollectedRecords: SnapshotSink {
     typealias Record = (key: Bytes, value: Bytes?)
 
     private(set) var records: [Record] = []
@@ -26,7 +26,7 @@ final class CollectedRecords: FillSink {
     }
 }
 
-final class FillSimulation {
+final class SnapshotSimulation {
     /// Mistakes that the simulation must catch.
     enum Canary: CaseIterable, Sendable {
         case progressBeforeData, noClearingAfterCrash, noProgressBeforeChanges, unjournaledSlice
@@ -47,7 +47,7 @@ final class FillSimulation {
 
     private var random: SeededRandom
     private let canary: Canary?
-    private var bounds = FillReader.Bounds()
+    private var bounds = SnapshotPullReader.Bounds()
     private var now = Instant.origin
     /// Entry 1 creates the fixture's shard.
     private var log: [Entry] = [.commands([])]
@@ -56,9 +56,9 @@ final class FillSimulation {
     private var keptViews: [StoreView?] = [nil, nil, nil]
     private var source = 0
 
-    private var plan = FillPlan<CollectedRecords.Record>(now: .origin)
+    private var plan = SnapshotPlan<CollectedRecords.Record>(now: .origin)
     private var storedRecords: [Bytes: Bytes] = [:]
-    private var storedProgress = FillProgress()
+    private var storedProgress = SnapshotPullProgress()
 
     init(seed: UInt64, canary: Canary? = nil) throws {
         random = SeededRandom(seed: seed)
@@ -190,15 +190,15 @@ final class FillSimulation {
     // MARK: The target
 
     private func pull(floor: LogIndex) throws {
-        let query = try FillQuery.decode(
+        let query = try SnapshotQuery.decode(
             plan.query(for: ReplicaID(4), floor: floor, now: now).encoded())
         try startJournal(source)
         let view = try StoreView.answering(
             query, from: sources[source].store, kept: keptViews[source])
         keptViews[source] = query.progress.isSettling ? view : nil
         let sink = CollectedRecords(bytesMax: 1 + Int(random.below(150)))
-        let answer = try FillAnswer.decode(
-            FillReader(view, into: sink, bounds).answer(query).encoded())
+        let answer = try SnapshotResponse.decode(
+            SnapshotPullReader(view, into: sink, bounds).answer(query).encoded())
         guard answer.kind == .scan || answer.kind == .changes else {
             source = (source + 1) % sources.count
             return
@@ -247,7 +247,7 @@ final class FillSimulation {
         crashes += 1
         // Recovery clears a store that no progress names.
         if !storedProgress.hasBegun { storedRecords = [:] }
-        plan = FillPlan(resuming: storedProgress, now: now)
+        plan = SnapshotPlan(resuming: storedProgress, now: now)
         if canary == .noClearingAfterCrash, !plan.steps.isEmpty { plan.didFinishStep() }
     }
 

@@ -158,12 +158,12 @@ struct SnapshotTests {
                 .init(
                     loggedBytesMax: Int(random.below(1_000)),
                     notedBytesMax: random.chance(1, in: 3) ? Int(random.below(5_000)) : .max))
-            var pictures: [LogIndex: Picture] = [:]
-            pictures[source.store.state.applied.index] = try Picture(source.store)
+            var statuses: [LogIndex: Picture] = [:]
+            statuses[source.store.state.applied.index] = try Picture(source.store)
             repeat {
                 for _ in 0..<random.below(20) { try work.step() }
                 transfer.reader.didLog(bytes: Int(random.below(300)))
-                pictures[source.store.state.applied.index] = try Picture(source.store)
+                statuses[source.store.state.applied.index] = try Picture(source.store)
             } while try transfer.send(
                 bytesMax: 8 + Int(random.below(600)), isLate: { random.chance(1, in: 10) })
             pieces += transfer.pieces
@@ -173,7 +173,7 @@ struct SnapshotTests {
             while !copy.garbage.isEmpty { _ = try copy.collectGarbage() }
             while !copy.sweeps.isEmpty { try copy.sweepOne() }
             let picture = try Picture(copy)
-            #expect(picture == pictures[copy.state.applied.index], "seed \(seed)")
+            #expect(picture == statuses[copy.state.applied.index], "seed \(seed)")
             let held = try copy.records(in: StorageLayout.records(copy.id))
             #expect(held.count == picture.records.count, "seed \(seed)")
         }

@@ -7,11 +7,11 @@ import Testing
 
 @testable import NodeRuntime
 
-struct FillTests {
+struct SnapshotTransferTests {
     @Test func aFillEndsWithTheStoreAtOnePositionOfTheLog() throws {
         var (crashes, clearedRanges, resumedRounds) = (0, 0, 0)
         for seed: UInt64 in 0..<100 {
-            let simulation = try FillSimulation(seed: seed)
+            let simulation = try SnapshotSimulation(seed: seed)
             let outcome = try simulation.run()
             #expect(outcome == .equal, "seed \(seed)")
             crashes += simulation.crashes
@@ -21,10 +21,10 @@ struct FillTests {
         #expect(crashes > 100 && clearedRanges > 100 && resumedRounds > 100)
     }
 
-    @Test(arguments: FillSimulation.Canary.allCases)
-    func theSimulationCatches(_ canary: FillSimulation.Canary) throws {
+    @Test(arguments: SnapshotSimulation.Canary.allCases)
+    func theSimulationCatches(_ canary: SnapshotSimulation.Canary) throws {
         let isCaught = try (UInt64(0)..<300).contains {
-            try FillSimulation(seed: $0, canary: canary).run() == .different
+            try SnapshotSimulation(seed: $0, canary: canary).run() == .different
         }
         #expect(isCaught)
     }
@@ -40,11 +40,12 @@ struct FillTests {
     }
 
     private func pull(
-        from source: StoreFixture, after progress: FillProgress = FillProgress(), bytesMax: Int = 1
-    ) throws -> FillAnswer {
-        let query = FillPlan<Int>(resuming: progress, now: .origin)
+        from source: StoreFixture, after progress: SnapshotPullProgress = SnapshotPullProgress(),
+        bytesMax: Int = 1
+    ) throws -> SnapshotResponse {
+        let query = SnapshotPlan<Int>(resuming: progress, now: .origin)
             .query(for: ReplicaID(2), floor: .none, now: .origin)
-        return try FillReader(
+        return try SnapshotPullReader(
             StoreView(of: source.store), into: CollectedRecords(bytesMax: bytesMax)
         )
         .answer(query)
@@ -60,14 +61,14 @@ struct FillTests {
     @Test func aSmallGroupTakesOnePullAndStoresNoProgress() throws {
         let answer = try pull(from: source(), bytesMax: 1 << 20)
         #expect(answer.state?.applied.index == LogIndex(11))
-        var plan = FillPlan<Int>(now: .origin)
+        var plan = SnapshotPlan<Int>(now: .origin)
         plan.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 100, now: .origin)
         #expect(plan.steps.count == 2 && !plan.wantsPull)
     }
 
     @Test func pullsRunAtMostTwoSlicesAheadOfTheStoredProgress() throws {
         let source = try source()
-        var plan = FillPlan<Int>(now: .origin)
+        var plan = SnapshotPlan<Int>(now: .origin)
         var pulls = 0
         while plan.wantsPull {
             let answer = try pull(from: source, after: plan.pulled)

@@ -87,7 +87,7 @@ private final class Surveyed {
     }
 
     func step(bytesMax: Int = 4_000) {
-        for scan in read(bytesMax: bytesMax) { store.sizes.didSurvey(scan) }
+        for scan in read(bytesMax: bytesMax) { store.sizes.didScan(scan) }
     }
 
     /// Returns the bytes read.
@@ -95,7 +95,7 @@ private final class Surveyed {
     func survey(at time: UInt64 = 0) -> Int {
         bytesRead = 0
         tick(at: time)
-        while store.sizes.isSurveying { step() }
+        while store.sizes.isScanning { step() }
         return bytesRead
     }
 
@@ -162,7 +162,7 @@ struct StoreSizesTests {
         try world.write(pages: 0..<200, of: 2, bytes: 1_000)
         try world.write([7], bytes: 69_995)
         world.tick()
-        while world.store.sizes.isSurveying {
+        while world.store.sizes.isScanning {
             world.step(bytesMax: 2_500)
             try #require(world.largeValues == [200_000, 90_000, 70_000])
         }
@@ -216,18 +216,18 @@ struct StoreSizesTests {
         try world.run(.advance(shard.id, shard.epoch, from: [], to: nil))
         #expect(world.survey() == 0)
         let owned = try #require(world.shards.first)
-        let digestion = try ShardDigestScan(
+        let job = try ShardDigestScan(
             owned, in: world.store, lane: .init(disk: 0, ioClass: .verify), floor: .zero,
             collections: nil)
         for step in 0...10 {
             if step == deletesAt { try world.write([deleted], bytes: nil) }
             // Other changes of the group's state must not discard the counts.
             try world.run(.verify(shard.id, shard.epoch))
-            let slice = digestion.digestSlice(
-                bytesMax: 3_000, counting: digestion.nextScan(for: world.store.sizes))
+            let slice = job.digestSlice(
+                bytesMax: 3_000, counting: job.nextScan(for: world.store.sizes))
             if let scan = slice.scan { world.store.sizes.record(scan) }
         }
-        #expect(digestion.current.digest.records == 300)
+        #expect(job.current.digest.records == 300)
         #expect(world.survey() == 0 && world.reports.isEmpty)
         try world.run(.finish(shard.id, shard.epoch))
         let records: UInt64 = deletesAt == nil ? 300 : 299
@@ -331,7 +331,7 @@ struct StoreSizesTests {
                 let expected = try world.scan(at: time).live
                 try #require(counted == expected, "at step \(time)")
             default:
-                for scan in late { world.store.sizes.didSurvey(scan) }
+                for scan in late { world.store.sizes.didScan(scan) }
                 world.tick(at: time)
                 late = world.read(bytesMax: 1 + draw(3_000))
             }
@@ -366,7 +366,7 @@ struct StoreSizesTests {
         whole.survey()
         stepped.tick()
         var taken = 0
-        while stepped.store.sizes.isSurveying {
+        while stepped.store.sizes.isScanning {
             stepped.step(bytesMax: bytesMax)
             taken += 1
         }
@@ -390,7 +390,7 @@ struct StoreSizesTests {
         #expect(world.reports[first]?.records == 0)
         try world.fixture.apply(last: world.fixture.at(5)) { _ in }
         world.tick()
-        #expect(!world.store.sizes.isSurveying && world.store.state.floor == world.fixture.at(5))
+        #expect(!world.store.sizes.isScanning && world.store.state.floor == world.fixture.at(5))
         try world.write([1], bytes: 1)
         try world.fixture.apply(last: world.fixture.at(7)) { _ in }
         #expect(world.survey() == 30)
@@ -453,7 +453,7 @@ struct StoreSizesTests {
             world.tick()
             world.step()
         }
-        #expect(world.store.sizes.isSurveying)
+        #expect(world.store.sizes.isScanning)
         #expect(world.reports[first]?.records == UInt64(records))
         #expect(world.reports[first]?.bytes == UInt64(records * 100))
     }
@@ -468,7 +468,7 @@ struct StoreSizesTests {
             world.bytesRead = 0
             world.tick()
             try world.write([299], bytes: bytes, deadline: deadline)
-            while world.store.sizes.isSurveying { world.step() }
+            while world.store.sizes.isScanning { world.step() }
             #expect((isSlowed ? 1_000..<5_000 : 30_000..<40_000).contains(world.bytesRead))
         }
         // The first second without writes completes the pass.

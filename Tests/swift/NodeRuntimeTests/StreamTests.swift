@@ -61,7 +61,7 @@ private final class Owner {
         let sequencer = Sequencer(
             time: time * 1_000_000, counter: UInt32(index), node: NodeID(store.replica.rawValue))
         store.begin()
-        store.changes.notesChanges = true
+        store.changes.recordsChanges = true
         try store.apply(RangeStep(shard: shard, epoch: Self.epoch, action), sequencer, nil)
         index += 1
         let position = LogPosition(index: LogIndex(index), term: Term(1))
@@ -76,7 +76,7 @@ private final class Owner {
         let start = changes.batch.retainOperations()
         let part = AppliedChanges.Part(
             run: run, start: start, noted: 0..<changes.noted.count,
-            floors: changes.notedFloors)
+            floors: changes.recordedFloors)
         let applied = AppliedChanges(
             batches: changes.batch.takeKept(), noted: changes.noted, parts: [part], time: .origin)
         var list = ChangeList()

@@ -8,7 +8,7 @@ public enum IOClass: Int, CaseIterable, Sendable {
     case repair
     /// Reads a shard to compare its replicas. It precedes moves because it completes one.
     case verify
-    /// Copies a shard: split, move, restore, and the upkeep of leaderless tables.
+    /// Copies a shard: split, move, restore, and the maintenance of quorum tables.
     case move
     case backup
     /// Reads records to count them, or to find old tombstones.

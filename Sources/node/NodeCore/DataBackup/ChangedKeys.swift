@@ -32,7 +32,7 @@ public struct ChangedKeys: Sendable {
             }
             for entry in entries where entry.kind == .command {
                 try Self.forEachStep(of: entry) { (step) throws(DatabaseError) in
-                    if case .write(let operation) = step { try note(operation) }
+                    if case .write(let operation) = step { try addKeys(operation) }
                 }
             }
         } catch {
@@ -68,12 +68,12 @@ public struct ChangedKeys: Sendable {
         }
     }
 
-    private mutating func note(_ operation: ClientOperation) throws(DatabaseError) {
+    private mutating func addKeys(_ operation: ClientOperation) throws(DatabaseError) {
         guard operation.code != .transact else {
             var reader = ByteReader(operation.value)
             let transaction = try Transaction(from: &reader)
             for part in transaction.operations + transaction.effects where part.code.isWrite {
-                try note(part)
+                try addKeys(part)
             }
             return
         }

@@ -53,14 +53,14 @@ public struct AppendGate: Sendable {
         }
         // The core refuses an append that leaves a gap.
         guard previous.index <= last.index else { return message }
-        for place in entries.indices where entries[place].kind == .command {
-            guard let range = IngestedRange(entry: entries[place].payload) else { continue }
-            let isInLog = entries[place].index <= last.index && entries[place].term == last.term
+        for index in entries.indices where entries[index].kind == .command {
+            guard let range = IngestedRange(entry: entries[index].payload) else { continue }
+            let isInLog = entries[index].index <= last.index && entries[index].term == last.term
             if isInLog || isIngested(range) { continue }
-            let head = Array(entries[..<place])
+            let head = Array(entries[..<index])
             let cut = head.last.map { LogPosition(index: $0.index, term: $0.term) } ?? previous
             let rest = Message.append(
-                term: term, previous: cut, entries: Array(entries[place...]), commit: commit)
+                term: term, previous: cut, entries: Array(entries[index...]), commit: commit)
             blocked = Blocked(
                 range: range, term: term, leader: leader, messages: [rest], previous: cut.index,
                 last: entries[entries.count - 1].index, probedAt: now())

@@ -4,7 +4,7 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Gathered while applying the log, and stored with it from level 6 on. A snapshot does not carry them.
+/// Gathered while applying the log, and stored with it from format version 6 on. A snapshot does not carry them.
 public struct ImportHints: Sendable {
     private enum Hint: Hashable {
         /// The range was cleared at the activation, and no tombstone has been written since.

@@ -177,7 +177,7 @@ public struct WaitingTransactions {
     }
 
     /// False once answers were far larger than expected.
-    public var hasRoomToLog: Bool { unappliedBytes < 2 * Self.windowBytes }
+    public var canLogMore: Bool { unappliedBytes < 2 * Self.windowBytes }
 
     /// The key is asked for again when there is room.
     public mutating func putBack(_ token: UInt64) {

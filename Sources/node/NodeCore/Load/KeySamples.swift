@@ -39,9 +39,9 @@ struct KeyReservoir: Sendable {
             samples.append(Sample(key: Bytes(key), number: number))
             return
         }
-        let place = generator.below(offered)
-        if place < UInt64(Self.samplesMax) {
-            samples[Int(place)] = Sample(key: Bytes(key), number: number)
+        let index = generator.below(offered)
+        if index < UInt64(Self.samplesMax) {
+            samples[Int(index)] = Sample(key: Bytes(key), number: number)
         }
     }
 

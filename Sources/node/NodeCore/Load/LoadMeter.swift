@@ -284,13 +284,13 @@ public struct LoadMeter: Sendable {
 
     /// The load as of now; about once a second. `totals`: of the groups that are led here, in order
     /// of their ids. `held` finds a shard in a group that is led here, nil when it is not there to be
-    /// asked any more. Unless `withCosts`, shards are ranked by requests and costs ignore sizes, as below level 6.
+    /// asked any more. Unless `withCosts`, shards are ranked by requests and costs ignore sizes, as below format version 6.
     public mutating func report(
         _ totals: [GroupTotals], withCosts: Bool = true, now: Instant,
         held: (GroupID, ShardID) -> OwnedShard?
     ) -> LoadReport {
         reportsCosts = withCosts
-        note(totals)
+        recordTotals(totals)
         let measured = Set(totals.lazy.filter(\.isMeasured).map(\.group))
         for index in slots.indices where !slots[index].isMeasured {
             slots[index].isMeasured = measured.contains(slots[index].group)
@@ -359,7 +359,7 @@ public struct LoadMeter: Sendable {
     }
 
     /// Groups that are not led here any more are forgotten.
-    private mutating func note(_ totals: [GroupTotals]) {
+    private mutating func recordTotals(_ totals: [GroupTotals]) {
         var known = groups[...]
         groups = totals.map { group in
             while let first = known.first, first.group < group.group { known.removeFirst() }

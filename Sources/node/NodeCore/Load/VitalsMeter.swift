@@ -23,7 +23,7 @@ public struct VitalsMeter: Sendable {
     }
 
     /// The thread runs, and is about to sleep for `sleepTime`.
-    public mutating func noteWakeUp(at now: Instant) {
+    public mutating func recordWakeUp(at now: Instant) {
         stalled = stalled + (now - overdueAt)
         overdueAt = now + Self.sleepTime + Self.tolerance
     }

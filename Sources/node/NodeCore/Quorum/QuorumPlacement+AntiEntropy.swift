@@ -1,37 +1,39 @@
-// Which owner of a leaderless shard runs its keeper.
+// Which owner of a quorum shard runs its anti-entropy worker.
 
 import KVBase
 import QuorumCore
 
 extension QuorumPlacement {
-    /// Whether `replica` is the first owner that is up. All nodes must use the same order, so it depends on the level.
-    public func isKeeper(_ replica: ReplicaID, at level: FormatVersion, isUp: (ReplicaID) -> Bool)
+    /// Whether `replica` is the first owner that is up. All nodes must use the same order, so it depends on the format version.
+    public func runsAntiEntropy(
+        _ replica: ReplicaID, at level: FormatVersion, isUp: (ReplicaID) -> Bool
+    )
         -> Bool
     {
-        let order = keeperOrder(at: level)
+        let order = workerOrder(at: level)
         guard let position = order.firstIndex(of: replica) else { return false }
         return !order[..<position].contains(where: isUp)
     }
 
-    /// Whether `replica`, which has taken over a neglected shard, stops on hearing from the keeper at `rival`. Of two owners
+    /// Whether `replica`, which has taken over a neglected shard, stops on hearing from the worker at `rival`. Of two owners
     /// that took over at the same time, exactly one does.
-    public func keeper(_ replica: ReplicaID, yieldsTo rival: ReplicaID, at level: FormatVersion)
+    public func worker(_ replica: ReplicaID, yieldsTo rival: ReplicaID, at level: FormatVersion)
         -> Bool
     {
-        keeperOrder(at: level).first { $0 == replica || $0 == rival } != replica
+        workerOrder(at: level).first { $0 == replica || $0 == rival } != replica
     }
 
-    /// How long `replica` waits without a request from a keeper before it takes over. The first owner may have stopped
+    /// How long `replica` waits without a request from a worker before it takes over. The first owner may have stopped
     /// on a node that is up.
     ///
     /// Owners hear nothing between two rounds, but a new owner takes part in its whole copy, so it can tell much sooner.
-    /// It must not wait long, because the group cannot be repaired until the copy ends. Before level 6, it would repeat
+    /// It must not wait long, because the group cannot be repaired until the copy ends. Before format version 6, it would repeat
     /// copies that are already complete.
     public func takeOverDelay(of replica: ReplicaID, at level: FormatVersion) -> Nanoseconds {
         level >= .bulkTransfers && replica == newcomer ? .seconds(30) : .seconds(300)
     }
 
-    private func keeperOrder(at level: FormatVersion) -> [ReplicaID] {
+    private func workerOrder(at level: FormatVersion) -> [ReplicaID] {
         guard level >= .bulkTransfers else { return owners }
         // The owner that is being replaced may have stopped on a node that is up.
         let stays = { (owner: ReplicaID) in sets.allSatisfy { $0.contains(owner) } }

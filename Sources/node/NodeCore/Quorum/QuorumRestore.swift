@@ -6,7 +6,7 @@ import QuorumCore
 /// It is a writer like any other, so owners may be replaced meanwhile: a page counts when enough of
 /// each set have stored it in one epoch. A hidden table has no deletes, so no floor rises above a
 /// copy, and pages may be repeated. Each page carries `progress`, from which another sender resumes.
-public struct RangeRefill: Sendable {
+public struct QuorumRestore: Sendable {
     private struct Page {
         var entries: [RecordPage.Entry]
         var next: Bytes?

@@ -229,7 +229,7 @@ public struct RequestQueue: Sendable {
             aloneCount += 1
         }
         unloggedBytes += operation.count
-        if let keyHash { note(Reach(written: operation.count), in: Self.slot(keyHash)) }
+        if let keyHash { extendReach(Reach(written: operation.count), in: Self.slot(keyHash)) }
         return true
     }
 
@@ -282,7 +282,7 @@ public struct RequestQueue: Sendable {
         }
         batches[batches.count - 1].answerBytes += answerBytes
         for subject in subjects {
-            note(
+            extendReach(
                 Reach(written: subject.demand.written, growth: subject.demand.growth),
                 in: Self.slot(subject.keyHash))
         }
@@ -298,7 +298,7 @@ public struct RequestQueue: Sendable {
     private var answersUnderWay: Int { batches[head...].reduce(0) { $0 + $1.answerBytes } }
 
     /// The newest batch writes to a key of the slot.
-    private mutating func note(_ reach: Reach, in slot: Int) {
+    private mutating func extendReach(_ reach: Reach, in slot: Int) {
         if writes.isEmpty {
             writes = Array(repeating: Writes(last: firstNumber &- 1), count: Self.slotCount)
         }

@@ -136,9 +136,9 @@ public struct SettledWrites: Sendable {
     private mutating func forget(_ names: ArraySlice<Name>) {
         if lastForgotten.count > Self.routersMax { (lastForgotten, isWhole) = ([:], false) }
         // A router's writes come in runs, of which only the last one matters.
-        for place in names.indices
-        where place + 1 == names.endIndex || names[place + 1].router != names[place].router {
-            lastForgotten[names[place].router] = names[place].serial
+        for index in names.indices
+        where index + 1 == names.endIndex || names[index + 1].router != names[index].router {
+            lastForgotten[names[index].router] = names[index].serial
         }
     }
 

@@ -57,11 +57,11 @@ public struct UnreadFrames {
     public mutating func sift(
         bytesMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {
-        var (count, room, place) = (0, bytesMax, head)
-        while place < frames.count, room > 0 {
-            let label = frames[place].label
+        var (count, room, index) = (0, bytesMax, head)
+        while index < frames.count, room > 0 {
+            let label = frames[index].label
             var staying: [Range<Int>] = []
-            let passed = frames[place].rest.withUnsafeBytes { bytes in
+            let passed = frames[index].rest.withUnsafeBytes { bytes in
                 var (reader, passed) = (ByteReader(bytes), 0)
                 while !reader.isAtEnd, passed < room {
                     guard let isDone = try? body(&reader, label) else {
@@ -74,16 +74,16 @@ public struct UnreadFrames {
                 }
                 return passed
             }
-            keep(staying, ofFirst: passed, in: place)
-            (count, room, place) = (count + staying.count, room - passed, place + 1)
+            keep(staying, ofFirst: passed, in: index)
+            (count, room, index) = (count + staying.count, room - passed, index + 1)
         }
         dropReadFrames()
         return count
     }
 
     /// Those that stay move up to the rest of the frame, which may be far too long to be moved in each round.
-    private mutating func keep(_ staying: [Range<Int>], ofFirst passed: Int, in place: Int) {
-        var frame = exchange(&frames[place].rest, with: [])
+    private mutating func keep(_ staying: [Range<Int>], ofFirst passed: Int, in index: Int) {
+        var frame = exchange(&frames[index].rest, with: [])
         var start = passed
         frame.withUnsafeMutableBytes { bytes in
             for range in staying.reversed() {
@@ -93,7 +93,7 @@ public struct UnreadFrames {
                     .copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[range]))
             }
         }
-        if start < frame.count { frames[place].rest = frame.dropFirst(start) }
+        if start < frame.count { frames[index].rest = frame.dropFirst(start) }
         byteCount -= start
     }
 

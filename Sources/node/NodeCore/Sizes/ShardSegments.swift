@@ -81,13 +81,13 @@ struct ShardSegments: Sendable {
     // MARK: Changes
 
     mutating func noteWrite(to key: UnsafeRawBufferPointer, bytes: Int, version: UInt64) {
-        func note(_ segment: inout Segment) {
+        func update(_ segment: inout Segment) {
             (segment.isStale, segment.changedAt) = (true, version)
             segment.writes += 1
             segment.writtenBytes += bytes
         }
         let index = self.index(of: key)
-        note(&all[index])
+        update(&all[index])
     }
 
     mutating func invalidate(_ changed: KeyRange, version: UInt64) {

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Decides what the survey and counts have to read. All keys are storage keys. Empty, and free of cost, until `track`
+/// Decides what the size scan and counts have to read. All keys are storage keys. Empty, and free of cost, until `track`
 /// is first called, which only a leader does.
 public struct StoreSizes: Sendable {
     /// News for the controller.
@@ -20,7 +20,7 @@ public struct StoreSizes: Sendable {
         case scan(SegmentScan, expectedBytes: Int)
     }
 
-    /// One walk of the survey over the stale segments of a shard, in key order.
+    /// One walk of the size scan over the stale segments of a shard, in key order.
     private struct Pass: Sendable {
         /// Nil at the end.
         var cursor: Bytes?
@@ -58,7 +58,7 @@ public struct StoreSizes: Sendable {
                 || pass.cursor == nil || isNewPart || hasDeadlines
         }
 
-        var isSurveyed: Bool { owned.phase == .owned || isNewPart && !owned.isImporting }
+        var isScanned: Bool { owned.phase == .owned || isNewPart && !owned.isImporting }
     }
 
     /// Bounds the work of one step on the event loop.
@@ -149,7 +149,7 @@ public struct StoreSizes: Sendable {
             let former = entries[indices(overlapping: range)]
             if var same = former.first, same.segments.range == range {
                 (same.owned, same.needsPass) = (owned, true)
-                if !same.isSurveyed { same.pass = nil }
+                if !same.isScanned { same.pass = nil }
                 tracked.append(same)
             } else {
                 let segments = ShardSegments(
@@ -189,10 +189,10 @@ public struct StoreSizes: Sendable {
         return SegmentScan(keys, of: owned, version: version, pieceBytes: segmentBytes)
     }
 
-    // MARK: The survey
+    // MARK: The size scan
 
     /// `nextScans` has work to do before the next tick.
-    public var isSurveying: Bool { entries.contains { $0.hasRunnablePass } }
+    public var isScanning: Bool { entries.contains { $0.hasRunnablePass } }
 
     /// What the scheduler is charged for a step that read `bytes`. Its cap is meant for rescans, which never end. A first
     /// count gets four times that rate, because the shard has no size and no expiry sweep until then.
@@ -206,7 +206,7 @@ public struct StoreSizes: Sendable {
     /// Called once a second. Begins a pass over each owned shard that has changed or holds something expired.
     public mutating func tick(at time: Timestamp) {
         (self.time, followerTicks) = (time, 0)
-        for index in entries.indices where entries[index].isSurveyed {
+        for index in entries.indices where entries[index].isScanned {
             entries[index].wasWritten = false
             entries[index].pass?.steadySegments = 0
             if let ticks = entries[index].pass?.ticks {
@@ -263,7 +263,7 @@ public struct StoreSizes: Sendable {
     }
 
     /// Takes back a scan of `nextScans` that was attempted. A read error ends the pass without a report.
-    public mutating func didSurvey(_ scan: SegmentScan) {
+    public mutating func didScan(_ scan: SegmentScan) {
         guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
         if entries[index].segments.confirmsSize(scan, within: segmentBytes / Self.steadyParts) {
             entries[index].pass?.steadySegments += 1

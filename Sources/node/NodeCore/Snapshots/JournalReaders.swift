@@ -1,4 +1,4 @@
-// Which fills need a replica's change journal, and from where.
+// Which snapshot transfers need a replica's change journal, and from where.
 
 import KVBase
 import ReplicationCore
@@ -6,7 +6,7 @@ import ReplicationCore
 public struct JournalReaders: Sendable {
     /// For a target that has stored no progress, or is not a member.
     private static let briefPatience = Nanoseconds.seconds(30)
-    /// Otherwise: enough for a reboot, or as long as the fill has taken if that is longer.
+    /// Otherwise: enough for a reboot, or as long as the snapshot transfer has taken if that is longer.
     private static let patienceMin = Nanoseconds.seconds(15 * 60)
 
     private struct Reader {
@@ -31,12 +31,12 @@ public struct JournalReaders: Sendable {
 
     public mutating func retain(after position: LogIndex, for target: ReplicaID, now: Instant) {
         if position != .none { unknownUntil = nil }
-        guard let place = readers.firstIndex(where: { $0.target == target }) else {
+        guard let index = readers.firstIndex(where: { $0.target == target }) else {
             return readers.append(
                 Reader(target: target, position: position, since: now, heard: now))
         }
-        if position != .none { readers[place].position = position }
-        readers[place].heard = now
+        if position != .none { readers[index].position = position }
+        readers[index].heard = now
     }
 
     public mutating func release(_ target: ReplicaID) {

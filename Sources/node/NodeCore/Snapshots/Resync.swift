@@ -1,7 +1,7 @@
 // Making a group's replicas equal again after a revival has disturbed an import (docs/internals/migration.md).
 //
 // A replica is *suspect* while its records may differ from those of its peers. A suspect leader logs `resync`, which
-// makes it the reference and all others suspect. A suspect follower replaces its records by a fill.
+// makes it the reference and all others suspect. A suspect follower replaces its records by a snapshot transfer.
 
 import KVBase
 import ReplicationCore
@@ -19,10 +19,10 @@ extension LogCommand {
     }
 }
 
-/// A follower accepts no entries during its fill, so the leader lets suspect voters take turns.
+/// A follower accepts no entries during its snapshot transfer, so the leader lets suspect voters take turns.
 public struct ResyncTurns: Sendable {
     /// Longer than a follower can hold a lease that the leader has given up.
-    private static let duration = FillLease.duration + .seconds(2)
+    private static let duration = SnapshotLease.duration + .seconds(2)
 
     private var holder = ReplicaID.none
     private var until = Instant.origin
@@ -40,7 +40,7 @@ public struct ResyncTurns: Sendable {
         return true
     }
 
-    /// Ends the follower's turn if the group now needs it to commit. True if its fill must stop.
+    /// Ends the follower's turn if the group now needs it to commit. True if its snapshot transfer must stop.
     public mutating func revoke(
         from follower: ReplicaID, in membership: Membership, hasMajority: Bool
     ) -> Bool {

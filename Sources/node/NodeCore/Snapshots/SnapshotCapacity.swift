@@ -1,9 +1,9 @@
-// Whether the rest of a fill fits on the target's disk.
+// Whether the rest of a snapshot transfer fits on the target's disk.
 
 import KVBase
 import ShardCore
 
-public struct FillRoom: Sendable {
+public struct SnapshotCapacity: Sendable {
     public enum Verdict: Sendable { case fits, fitsWithoutOldRecords, doesNotFit }
 
     /// For the rest of the copy.
@@ -31,8 +31,8 @@ public struct FillRoom: Sendable {
     }
 }
 
-/// Decides, lease by lease, whether a fill copies, waits, or first drops the replica's old records.
-public struct FillAdmission: Sendable {
+/// Decides, lease by lease, whether a snapshot transfer copies, waits, or first drops the replica's old records.
+public struct SnapshotAdmission: Sendable {
     /// Asked for even when the estimate of the group's size is used up.
     private static let neededBytesMin: UInt64 = 1 << 20
     /// A shorter lack of room, as during a compaction, costs no records.
@@ -40,7 +40,7 @@ public struct FillAdmission: Sendable {
     /// The interval doubles while the shortage lasts, since each release costs checkpoints.
     private static let releaseIntervals = Nanoseconds.seconds(5)...Nanoseconds.seconds(300)
 
-    /// What other fills must leave to this one; 0 while it may not copy.
+    /// What other snapshot transfers must leave to this one; 0 while it may not copy.
     public private(set) var claimedBytes: UInt64 = 0
     public private(set) var shortage: SpaceShortage?
     public private(set) var shouldDropRecords = false
@@ -56,7 +56,8 @@ public struct FillAdmission: Sendable {
 
     /// Sets `room.neededBytes` itself. `copiedBytes`: the disk space of the copy so far. `otherClaims`: on the same disk.
     public mutating func review(
-        _ lease: FillLease, room: FillRoom, copiedBytes: UInt64, otherClaims: UInt64, now: Instant
+        _ lease: SnapshotLease, room: SnapshotCapacity, copiedBytes: UInt64, otherClaims: UInt64,
+        now: Instant
     ) {
         groupBytes = lease.isSizeComplete ? lease.groupBytes : max(groupBytes, lease.groupBytes)
         var room = room
@@ -72,7 +73,7 @@ public struct FillAdmission: Sendable {
             nextRelease = now + releaseInterval
             releaseInterval = min(releaseInterval * 2, Self.releaseIntervals.upperBound)
         }
-        // Other fills free their old records when they end.
+        // Other snapshot transfers free their old records when they end.
         let isDroppable =
             room.verdict == .fitsWithoutOldRecords && otherClaims == 0 && lease.hasMajority
             && lease.isSizeComplete && !lease.isPaused

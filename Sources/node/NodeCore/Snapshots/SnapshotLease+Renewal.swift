@@ -1,9 +1,9 @@
-// What a leader tells the target of a fill about its log and its other followers.
+// What a leader tells the target of a snapshot transfer about its log and its other followers.
 
 import KVBase
 import ReplicationCore
 
-extension FillLease {
+extension SnapshotLease {
     /// A follower that is being sent entries.
     public struct Follower: Sendable {
         var member: Member

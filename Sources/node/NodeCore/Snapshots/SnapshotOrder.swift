@@ -1,15 +1,15 @@
-// Whether the target of a fill is to copy, as follows from the leader's leases.
+// Whether the target of a snapshot transfer is to copy, as follows from the leader's leases.
 
 import KVBase
 import ReplicationCore
 
-public struct FillOrder: Sendable {
+public struct SnapshotOrder: Sendable {
     private static let resyncRetry = Nanoseconds.seconds(60)
 
-    /// A suspect replica asks for no fill before then.
+    /// A suspect replica asks for no snapshot transfer before then.
     public private(set) var resyncDue = Instant.origin
     /// Without one the copy is dormant, and the replica goes on with its old records.
-    public private(set) var current: (lease: FillLease, leader: NodeID, heard: Instant)?
+    public private(set) var current: (lease: SnapshotLease, leader: NodeID, heard: Instant)?
     /// Repetitions of that lease may still be on their way.
     private var finished: (lease: UInt64, position: LogPosition)?
 
@@ -18,7 +18,7 @@ public struct FillOrder: Sendable {
     /// Returns the position to report if the lease is fulfilled. `usable`: how far the replica has applied its log; nil
     /// if that does not count, because its records are suspect or are being replaced.
     public mutating func receive(
-        _ lease: FillLease, from leader: NodeID, usable: LogPosition?, now: Instant
+        _ lease: SnapshotLease, from leader: NodeID, usable: LogPosition?, now: Instant
     ) -> LogPosition? {
         if let finished, finished.lease == lease.id { return finished.position }
         current = (lease, leader, now)
@@ -47,7 +47,7 @@ public struct FillOrder: Sendable {
     public mutating func expire(usable: LogPosition?, isLeader: Bool, now: Instant) {
         guard let (lease, _, heard) = current else { return }
         let isReached = usable.map { $0.index >= lease.floor } ?? false
-        if isReached || isLeader || now - heard > FillLease.duration { drop() }
+        if isReached || isLeader || now - heard > SnapshotLease.duration { drop() }
     }
 
     /// Whether a partial copy with this newest view is still worth keeping.

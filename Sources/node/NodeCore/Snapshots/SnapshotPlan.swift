@@ -1,13 +1,13 @@
-// The target's side of a fill: what to pull next, and in which order answers become durable.
+// The target's side of a snapshot transfer: what to pull next, and in which order answers become durable.
 
 import KVBase
 import ReplicationCore
 
 /// One pull at a time runs beside one step at a time. After a crash between any two steps, a new plan continues
 /// from the progress that was stored last.
-public struct FillPlan<Block> {
+public struct SnapshotPlan<Block> {
     public enum Step {
-        case store(FillProgress)
+        case store(SnapshotPullProgress)
         /// Durably. `cleared` is deleted first.
         case ingest(cleared: KeyRangeSet, blocks: [Block])
         case install(GroupState, sweeps: KeyRangeSet)
@@ -15,12 +15,12 @@ public struct FillPlan<Block> {
 
     /// Consecutive answers whose keys ascend.
     private struct Answers: PullSummary {
-        var kind: FillAnswer.Kind
-        var before: FillProgress
-        var after: FillProgress
+        var kind: SnapshotResponse.Kind
+        var before: SnapshotPullProgress
+        var after: SnapshotPullProgress
         var cleared: KeyRangeSet
         var byteCount = 0
-        /// Comes with the last answer of the fill.
+        /// Comes with the last answer of the snapshot transfer.
         var state: GroupState?
 
         mutating func append(_ next: Answers) {
@@ -30,8 +30,8 @@ public struct FillPlan<Block> {
     }
 
     /// Includes answers that are not durable yet.
-    public private(set) var pulled: FillProgress
-    public private(set) var stored: FillProgress
+    public private(set) var pulled: SnapshotPullProgress
+    public private(set) var stored: SnapshotPullProgress
     /// What remains to write the oldest slice. The first one is under way or next.
     public private(set) var steps: [Step] = []
     private var slices = SlicePipeline<Answers, Block>()
@@ -41,7 +41,7 @@ public struct FillPlan<Block> {
     private let began: Instant
     private var lastRound: Instant
 
-    public init(resuming progress: FillProgress = FillProgress(), now: Instant) {
+    public init(resuming progress: SnapshotPullProgress = SnapshotPullProgress(), now: Instant) {
         (pulled, stored) = (progress, progress)
         (began, lastRound) = (now, now)
         // A slice may have been ingested after the progress was stored, with records that were deleted since.
@@ -61,17 +61,17 @@ public struct FillPlan<Block> {
     /// Changes are not paced: a group that is written faster than the pace would never be copied.
     public var expectsChanges: Bool { pulled.round != nil || pulled.missing.isEmpty }
 
-    public func query(for target: ReplicaID, floor: LogIndex, now: Instant) -> FillQuery {
+    public func query(for target: ReplicaID, floor: LogIndex, now: Instant) -> SnapshotQuery {
         // Even few changes are pulled now and then, so that replicas whose journals began later can take over.
         let interval = min(max(Nanoseconds((now - began).count / 4), .seconds(1)), .seconds(60))
-        var changes: FillQuery.Changes = now - lastRound >= interval ? .now : .ifMany
+        var changes: SnapshotQuery.Changes = now - lastRound >= interval ? .now : .ifMany
         if scanBytesOwed > 0 { changes = .later }
-        return FillQuery(target: target, progress: pulled, floor: floor, changes: changes)
+        return SnapshotQuery(target: target, progress: pulled, floor: floor, changes: changes)
     }
 
     /// Precondition: the answer to the last query, of kind `.scan` or `.changes`.
     public mutating func receive(
-        _ answer: FillAnswer, blocks: [Block], byteCount: Int, sliceBytes: Int, now: Instant
+        _ answer: SnapshotResponse, blocks: [Block], byteCount: Int, sliceBytes: Int, now: Instant
     ) {
         let isChanges = answer.kind == .changes
         if isChanges { lastRound = now }
@@ -106,7 +106,7 @@ public struct FillPlan<Block> {
         let answers = slice.summary
         if !slice.blocks.isEmpty || !answers.cleared.isEmpty {
             if answers.kind == .changes {
-                // The slice alters what counts as copied. After a crash, no older view may complete the fill, and the
+                // The slice alters what counts as copied. After a crash, no older view may complete the snapshot transfer, and the
                 // cleared ranges must be missing.
                 var intent = answers.after
                 (intent.position, intent.round) = (answers.before.position, answers.before.round)

@@ -1,14 +1,14 @@
-// The pulls and notices of a fill on the wire.
+// The pulls and notices of a snapshot transfer on the wire.
 
 import KVBase
 import ReplicationCore
 
-public struct FillQuery: Sendable {
+public struct SnapshotQuery: Sendable {
     /// Whether changes go before the scan. Raw values are on the wire.
     public enum Changes: UInt8, Sendable { case later, ifMany, now }
 
     public var target: ReplicaID
-    public var progress: FillProgress
+    public var progress: SnapshotPullProgress
     /// The leader's log may not continue an older view.
     public var floor: LogIndex
     public var changes: Changes
@@ -24,21 +24,21 @@ public struct FillQuery: Sendable {
         return writer.take()
     }
 
-    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> FillQuery {
+    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> SnapshotQuery {
         try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
-            FillQuery(
-                target: try reader.read(), progress: try FillProgress(from: &reader),
+            SnapshotQuery(
+                target: try reader.read(), progress: try SnapshotPullProgress(from: &reader),
                 floor: try reader.read(), changes: try reader.readEnum())
         }
     }
 }
 
 /// Follows the records of a pull.
-public struct FillAnswer: Sendable {
+public struct SnapshotResponse: Sendable {
     /// Raw values are on the wire.
     public enum Kind: UInt8, Sendable {
         case scan, changes
-        /// The source has not applied `FillQuery.oldestView` yet.
+        /// The source has not applied `SnapshotQuery.oldestView` yet.
         case behind
         /// Its journal begins too late, or its log has forked from the one that the target copied.
         case cannotContinue
@@ -46,7 +46,7 @@ public struct FillAnswer: Sendable {
 
     public var kind: Kind
     /// Once the records are ingested. Ranges that have become missing are to be cleared first.
-    public var progress: FillProgress
+    public var progress: SnapshotPullProgress
     /// Only in the last answer.
     public var state: GroupState?
 
@@ -62,10 +62,10 @@ public struct FillAnswer: Sendable {
         return writer.take()
     }
 
-    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> FillAnswer {
-        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> FillAnswer in
-            var answer = FillAnswer(
-                kind: try reader.readEnum(), progress: try FillProgress(from: &reader))
+    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> SnapshotResponse {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> SnapshotResponse in
+            var answer = SnapshotResponse(
+                kind: try reader.readEnum(), progress: try SnapshotPullProgress(from: &reader))
             if try reader.readBool() {
                 let floor = try reader.readSequencer()
                 answer.state = try GroupState(
@@ -77,7 +77,7 @@ public struct FillAnswer: Sendable {
 }
 
 /// The leader's order to pull, valid for `duration` and repeated every `interval`.
-public struct FillLease: Hashable, Sendable {
+public struct SnapshotLease: Hashable, Sendable {
     public static let interval = Nanoseconds.milliseconds(250)
     public static let duration = Nanoseconds.seconds(10)
 
@@ -85,7 +85,7 @@ public struct FillLease: Hashable, Sendable {
     public var id: UInt64 = 0
     public var leader = ReplicaID.none
     public var term = Term.none
-    /// `FillQuery.floor`.
+    /// `SnapshotQuery.floor`.
     public var floor = LogIndex.none
     /// Followers that respond and are up to date.
     public var followers: [NodeID] = []
@@ -100,12 +100,12 @@ public struct FillLease: Hashable, Sendable {
     public init() {}
 }
 
-public enum FillNotice: Hashable, Sendable {
+public enum SnapshotNotice: Hashable, Sendable {
     /// Follower to leader: the log is of no use to it.
     case request
-    /// Follower to leader: it is suspect. Repeated until its fill is installed.
+    /// Follower to leader: it is suspect. Repeated until its snapshot transfer is installed.
     case resync
-    case lease(FillLease)
+    case lease(SnapshotLease)
     /// The target's answer to a lease. `view`: the snapshot will not be older.
     case progress(lease: UInt64, view: LogIndex, bytes: UInt64)
     /// The answer instead, once the target needs only the entries after `position`.
@@ -153,9 +153,10 @@ public enum FillNotice: Hashable, Sendable {
         return writer.take()
     }
 
-    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> (ReplicaID, FillNotice) {
-        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> (ReplicaID, FillNotice) in
-            (try reader.read(), try FillNotice(from: &reader))
+    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> (ReplicaID, SnapshotNotice) {
+        try ByteReader.decode(bytes) {
+            (reader) throws(DatabaseError) -> (ReplicaID, SnapshotNotice) in
+            (try reader.read(), try SnapshotNotice(from: &reader))
         }
     }
 
@@ -166,7 +167,7 @@ public enum FillNotice: Hashable, Sendable {
         case .request: self = .request
         case .resync: self = .resync
         case .lease:
-            var lease = FillLease()
+            var lease = SnapshotLease()
             lease.id = try reader.readUInt64()
             lease.leader = try reader.read()
             lease.term = try reader.read()

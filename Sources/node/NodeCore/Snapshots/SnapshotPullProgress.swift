@@ -1,6 +1,6 @@
-// How far a fill has come. A *fill* is a snapshot that its target pulls: docs/internals/snapshots.md.
+// How far a snapshot transfer has come. Its target pulls it: docs/internals/snapshots.md.
 //
-// The keys of a fill are storage keys without the store id.
+// The keys of a snapshot transfer are storage keys without the store id.
 
 import KVBase
 import ReplicationCore
@@ -10,7 +10,7 @@ import ReplicationCore
 /// Invariant: outside `missing`, the target differs from any view at or after `newestView` only in what the entries
 /// after `position` have changed, and in records that have no effect: tombstones of owned shards, and records ingested
 /// ahead of an import's cursor.
-public struct FillProgress: Hashable, Sendable {
+public struct SnapshotPullProgress: Hashable, Sendable {
     /// The changes of the entries after `position` up to `through` were sent for the keys below `nextKey`.
     public struct Round: Hashable, Sendable {
         var through: LogIndex
@@ -26,9 +26,9 @@ public struct FillProgress: Hashable, Sendable {
     public internal(set) var newestView = LogPosition()
     /// Still to be scanned.
     public internal(set) var missing = Self.allKeys
-    /// Covers the tombstones that were sent. A source may have swept its own by the end of the fill.
+    /// Covers the tombstones that were sent. A source may have swept its own by the end of the snapshot transfer.
     public internal(set) var tombstones = KeyRangeSet()
-    /// The first scan has ended. The source keeps one view from now on, so the fill ends at any rate of writes.
+    /// The first scan has ended. The source keeps one view from now on, so the snapshot transfer ends at any rate of writes.
     public internal(set) var isSettling = false
     /// The bytes of the scan, and of changes after it.
     public internal(set) var bytes: UInt64 = 0

@@ -1,11 +1,11 @@
-// The source's side of a fill: answers one pull from one view of its store.
+// The source's side of a snapshot transfer: answers one pull from one view of its store.
 
 import KVBase
 import ReplicationCore
 import ShardCore
 
 /// A consistent view of a store, addressed by storage keys.
-public protocol FillView {
+public protocol SnapshotView {
     var store: StoreID { get }
     var state: GroupState { get }
     func get(_ key: Bytes, _ body: (UnsafeRawBufferPointer?) -> Void) throws(DatabaseError)
@@ -16,14 +16,14 @@ public protocol FillView {
 }
 
 /// Takes the records of one answer, in order of keys.
-public protocol FillSink: AnyObject {
+public protocol SnapshotSink: AnyObject {
     var isFull: Bool { get }
     func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?)
     /// Counts bytes that were read but are not sent.
     func pass(bytes: Int)
 }
 
-public struct FillReader {
+public struct SnapshotPullReader {
     public struct Bounds: Sendable {
         /// Changes wait until so much was written, so that a record that changes often is sent once for many changes.
         public var burstBytes: UInt64 = 16 << 20
@@ -35,15 +35,16 @@ public struct FillReader {
         public init() {}
     }
 
-    private let view: any FillView
-    private let sink: any FillSink
+    private let view: any SnapshotView
+    private let sink: any SnapshotSink
     private let bounds: Bounds
     private let applied: LogPosition
     private let shards: KeyRangeSet
     /// Shards whose tombstones have an effect.
     private let moving: KeyRangeSet
 
-    public init(_ view: any FillView, into sink: any FillSink, _ bounds: Bounds = Bounds()) {
+    public init(_ view: any SnapshotView, into sink: any SnapshotSink, _ bounds: Bounds = Bounds())
+    {
         func keys(of shards: some Sequence<OwnedShard>) -> KeyRangeSet {
             KeyRangeSet(
                 shards.map {
@@ -58,18 +59,18 @@ public struct FillReader {
         moving = keys(of: view.state.shards.elements.filter { $0.phase != .owned })
     }
 
-    public func answer(_ query: FillQuery) throws(DatabaseError) -> FillAnswer {
+    public func answer(_ query: SnapshotQuery) throws(DatabaseError) -> SnapshotResponse {
         var progress = query.progress
         guard applied.index >= query.oldestView, applied.index != .none else {
             let newest = progress.newestView
             let isForked = applied.index < newest.index && applied.term > newest.term
-            return FillAnswer(kind: isForked ? .cannotContinue : .behind, progress: progress)
+            return SnapshotResponse(kind: isForked ? .cannotContinue : .behind, progress: progress)
         }
         if !progress.hasBegun {
             (progress.position, progress.newestView) = (applied.index, applied)
         }
         guard let written = try writtenBytes(since: progress) else {
-            return FillAnswer(kind: .cannotContinue, progress: progress)
+            return SnapshotResponse(kind: .cannotContinue, progress: progress)
         }
         progress.newestView = applied
         let isDue =
@@ -87,7 +88,7 @@ public struct FillReader {
         }
         if progress.missing.isEmpty { progress.isSettling = true }
         let isLast = progress.missing.isEmpty && progress.position == applied.index
-        return FillAnswer(
+        return SnapshotResponse(
             kind: sendsChanges ? .changes : .scan, progress: progress,
             state: isLast ? view.state : nil)
     }
@@ -115,7 +116,9 @@ public struct FillReader {
     }
 
     /// Keys outside the view's shards are garbage. If a shard comes there later, all its records are changes.
-    private func scan(_ progress: inout FillProgress, _ sent: inout Sent) throws(DatabaseError) {
+    private func scan(_ progress: inout SnapshotPullProgress, _ sent: inout Sent)
+        throws(DatabaseError)
+    {
         let skipped = StorageLayout.storeByteCount
         for range in progress.missing.intersection(shards).ranges {
             var next: Bytes?
@@ -144,7 +147,7 @@ public struct FillReader {
 
     /// Sends present records, not operations: repeating them, from this view or a later one, does no harm.
     private func sendChanges(
-        _ progress: inout FillProgress, _ sent: inout Sent
+        _ progress: inout SnapshotPullProgress, _ sent: inout Sent
     ) throws(DatabaseError) {
         let (keys, ranges, through) = try collectRound(progress)
         if progress.round == nil, !ranges.isEmpty {
@@ -154,7 +157,7 @@ public struct FillReader {
         let (prefix, missing) = (StorageLayout.range(view.store).start, progress.missing)
         for key in keys where !key.withUnsafeBytes({ missing.contains($0) }) {
             guard !sink.isFull else {
-                progress.round = FillProgress.Round(through: through, nextKey: key)
+                progress.round = SnapshotPullProgress.Round(through: through, nextKey: key)
                 return
             }
             sent.bytes += prefix.count + key.count
@@ -172,7 +175,7 @@ public struct FillReader {
 
     /// What is left of the open round, or a new round. The keys are sorted.
     private func collectRound(
-        _ progress: FillProgress
+        _ progress: SnapshotPullProgress
     ) throws(DatabaseError) -> (keys: [Bytes], ranges: [KeyRange], through: LogIndex) {
         var keys: Set<Bytes> = []
         var ranges: [KeyRange] = []
@@ -209,8 +212,9 @@ public struct FillReader {
         )
     }
 
-    /// Nil if this replica cannot continue the fill.
-    private func writtenBytes(since progress: FillProgress) throws(DatabaseError) -> UInt64? {
+    /// Nil if this replica cannot continue the snapshot transfer.
+    private func writtenBytes(since progress: SnapshotPullProgress) throws(DatabaseError) -> UInt64?
+    {
         let newest = progress.newestView
         if newest != applied, try header(at: newest.index)?.contains(newest) != true { return nil }
         guard progress.position < applied.index else { return 0 }

@@ -1,8 +1,8 @@
-// Which replica the target of a fill pulls from.
+// Which replica the target of a snapshot transfer pulls from.
 
 import KVBase
 
-public struct FillSources: Sendable {
+public struct SnapshotSources: Sendable {
     /// A follower that is only a little behind fails for less than this.
     private static let patience = Nanoseconds.seconds(3)
 
@@ -24,7 +24,7 @@ public struct FillSources: Sendable {
         return usable.filter(isNear) + usable.filter { !isNear($0) } + [leader]
     }
 
-    /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this fill. Nil: try again later.
+    /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this snapshot transfer. Nil: try again later.
     /// `avoidsLeader`: it serves only once the others have failed for a while.
     public func choose(
         from candidates: [NodeID], staysWithLast: Bool, avoidsLeader: Bool = false, now: Instant

@@ -48,7 +48,7 @@ public enum LogCommand: Hashable, Sendable {
         }
     }
 
-    /// As the group's log takes it at the cluster's level; refused when it does not.
+    /// As the group's log takes it at the cluster's format version; refused when it does not.
     public func encoded(for group: GroupID, at level: FormatVersion) throws(DatabaseError) -> Bytes
     {
         var value = ByteWriter()
@@ -60,7 +60,7 @@ public enum LogCommand: Hashable, Sendable {
             owned.encode(into: &value)
         case .dropShard(var shard):
             (code, id, epoch) = (.dropShard, shard.id, shard.epoch)
-            // The range is never read, so a shard with long bounds can be dropped at any level.
+            // The range is never read, so a shard with long bounds can be dropped at any format version.
             if shard.range.objection(at: level) != nil { shard.range = .all }
             OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
         case .shard(let command):

@@ -33,14 +33,14 @@ final class ControllerLink {
     private let context: NodeContext
     private let keyring: Keyring
     private let telemetry: TelemetryReporter
-    private let sizes: ShardSurvey
+    private let sizes: SizeScanner
     private var client: RPCClient?
     private(set) var isRegistered = false
     /// The other side was asked to take this node in, and has not said since that it does not act.
     private var isAsked = false
     private var sequence: UInt64 = 0
     /// This controller has figures of all shards up to this one; nil: of all.
-    private var toldThrough: ShardID? = ShardID.none
+    private var sentThrough: ShardID? = ShardID.none
     /// The newest report of the load that was sent here.
     private var loadNumber: UInt64 = 0
     private var telemetryCursor = TelemetryOutbox.Cursor()
@@ -51,7 +51,7 @@ final class ControllerLink {
 
     init(
         to address: SocketAddress, _ context: NodeContext, keyring: Keyring,
-        telemetry: TelemetryReporter, sizes: ShardSurvey, delegate: any ControllerLinkDelegate
+        telemetry: TelemetryReporter, sizes: SizeScanner, delegate: any ControllerLinkDelegate
     ) {
         (self.context, self.keyring, self.telemetry) = (context, keyring, telemetry)
         (self.sizes, self.delegate) = (sizes, delegate)
@@ -67,9 +67,9 @@ final class ControllerLink {
     /// Whether a heartbeat would be sent now.
     var canReport: Bool { isRegistered && client?.connection?.isCongested == false }
 
-    var picture: NodeStatus.ControllerPicture {
+    var status: NodeStatus.ControllerStatus {
         let peer = client?.connection?.peer
-        return NodeStatus.ControllerPicture(
+        return NodeStatus.ControllerStatus(
             address: address, name: peer?.name,
             admin: SocketAddress.text(peer?.addresses.first ?? "", reachedAt: address.host),
             isSecure: peer?.addresses.dropFirst().first.map { $0 == "https" },
@@ -85,11 +85,11 @@ final class ControllerLink {
     func sendHeartbeat() {
         guard isRegistered, let connection = client?.connection, !connection.isCongested else {
             // What changed is not told twice.
-            toldThrough = ShardID.none
+            sentThrough = ShardID.none
             return
         }
         sequence += 1
-        let isFirst = toldThrough == ShardID.none
+        let isFirst = sentThrough == ShardID.none
         var heartbeat = delegate.heartbeat(
             sequence: sequence, shards: takeReports(), loadNumber: &loadNumber,
             isFirst: isFirst)
@@ -114,16 +114,16 @@ final class ControllerLink {
         for shard in sizes.changed {
             guard let report = sizes.reports[shard] else { continue }
             if !take(report) {
-                toldThrough = ShardID.none
+                sentThrough = ShardID.none
                 return reports
             }
         }
-        guard let told = toldThrough else { return reports }
+        guard let told = sentThrough else { return reports }
         for report in sizes.reports.elements where report.shard > told {
             guard take(report) else { return reports }
-            toldThrough = report.shard
+            sentThrough = report.shard
         }
-        toldThrough = nil
+        sentThrough = nil
         return reports
     }
 
@@ -191,7 +191,7 @@ extension ControllerLink: RPCConnectionDelegate {
             try delegate.didRegister(admission)
             isRegistered = true
             heardAt = context.now
-            toldThrough = ShardID.none
+            sentThrough = ShardID.none
             lastError = nil
             delegate.didAnswer(refusal: nil)
             watch()

@@ -26,7 +26,7 @@ final class ControllerLinks {
     var isRegistered: Bool { links.contains(where: \.isRegistered) }
     var connectedCount: Int { links.count(where: \.isConnected) }
     var canReport: Bool { links.contains(where: \.canReport) }
-    var pictures: [NodeStatus.ControllerPicture] { links.map(\.picture) }
+    var statuses: [NodeStatus.ControllerStatus] { links.map(\.status) }
     /// Why no controller takes this node, as the last one said that was asked.
     var refusal: String? { isRegistered ? nil : lastRefusal }
 
@@ -48,7 +48,7 @@ final class ControllerLinks {
         shards: [ShardHolding]? = nil
     ) {
         guard waiter.slot == Waiter.commandSlot else { return }
-        tell(
+        send(
             CommandOutcome(
                 id: waiter.token, controllerTerm: Term(UInt64(waiter.generation)), error: error,
                 floor: floor, shards: shards))
@@ -56,7 +56,7 @@ final class ControllerLinks {
     }
 
     /// Sends the outcome at the end of this turn, or at once if it lists shards.
-    func tell(_ outcome: CommandOutcome) {
+    func send(_ outcome: CommandOutcome) {
         guard outcome.shards != nil else { return outcomes.append(outcome) }
         for link in links { link.send([outcome]) }
     }

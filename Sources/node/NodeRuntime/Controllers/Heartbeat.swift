@@ -24,16 +24,16 @@ extension NodeServer {
             replicas: replicas.elements.map { replica in
                 var report = replica.report()
                 if !replica.isLed {
-                    report.ranges = quorum.keepers.reports(of: replica.id, all: isFirst)
+                    report.ranges = quorum.antiEntropy.reports(of: replica.id, all: isFirst)
                 }
                 return report
             }, shards: shards,
             load: hasLoad ? nil : loadReporter.latest,
-            copies: replicas.elements.flatMap { $0.copyReports() } + quorum.refills.reports,
+            copies: replicas.elements.flatMap { $0.copyReports() } + quorum.restores.reports,
             digests: maintenance.digests.reports(),
             marked: context.cluster.levels.marked,
             silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
-            datedAhead: datedAhead, backup: backup.capture?.keeper.current.report)
+            datedAhead: datedAhead, backup: backup.capture?.uploader.current.report)
     }
 
     /// In the order of the settings, by which replicas are placed.
@@ -64,14 +64,14 @@ extension GroupReplica {
             }
         var report = ReplicaReport(
             group: group, replica: id, role: isLed ? role : .leaderless,
-            state: isFailed ? .failed : fills.isReceiving ? .restoring : .active,
+            state: isFailed ? .failed : snapshots.isReceiving ? .restoring : .active,
             term: core.term, lastTerm: core.lastPosition.term,
             lastIndex: core.lastPosition.index, commit: core.commit,
             applied: store.state.applied.index, leader: core.leader,
             isServing: isLeader && core.canPropose,
             members: isLeader && isLed ? memberReports() : [])
         if let failure, disk.failure == nil { report.failure = failure.message }
-        if context.level >= .bulkTransfers { report.shortage = fills.shortage }
+        if context.level >= .bulkTransfers { report.shortage = snapshots.shortage }
         return report
     }
 
@@ -100,7 +100,7 @@ extension GroupReplica {
                 : progress.first { $0.member.replica == replica }?.match ?? .none
             return MemberReport(
                 replica: replica, role: role, match: match,
-                snapshotBytes: fills.progressBytes(of: replica))
+                snapshotBytes: snapshots.progressBytes(of: replica))
         }
     }
 }

@@ -16,7 +16,7 @@ extension NodeServer {
         let term = message.controllerTerm
         guard controllers.accept(term) else {
             for command in message.commands {
-                controllers.tell(
+                controllers.send(
                     CommandOutcome(
                         id: command.id, controllerTerm: term,
                         error: DatabaseError(
@@ -27,7 +27,7 @@ extension NodeServer {
             return
         }
         if let duties = message.duties {
-            backup.capture?.keeper.follow(duties, interval: message.uploadInterval)
+            backup.capture?.uploader.follow(duties, interval: message.uploadInterval)
         }
         for command in message.commands {
             perform(
@@ -61,10 +61,12 @@ extension NodeServer {
             guard let replica = replicas[group], !replica.isFailed, replica.isLeader else {
                 return controllers.finish(waiter, error: Self.notLeader)
             }
-            replica.fills.hold(for: member)
+            replica.snapshots.hold(for: member)
             controllers.finish(waiter, error: nil)
         case .fillFrom(let group, let member, let sources):
-            if let replica = replicas[group], replica.id == member { replica.fills.trust(sources) }
+            if let replica = replicas[group], replica.id == member {
+                replica.snapshots.trust(sources)
+            }
             controllers.finish(waiter, error: nil)
         case .createLearner(let group, let placement):
             lifecycle.create(group, placement, Membership.empty, waiter)
@@ -94,14 +96,16 @@ extension NodeServer {
         case .refill(let shard, let replica, let records, let awaited):
             controllers.finish(
                 waiter,
-                error: quorum.refills.goOn(with: shard, replica, from: records, awaited: awaited))
+                error: quorum.restores.advance(
+                    with: shard, replica, from: records, awaited: awaited))
         case .readFrom(let shard, let source):
             controllers.finish(
                 waiter,
-                error: restores.order(shard, from: source, damage: quorum.refills.damage(of: shard))
+                error: archiveReads.order(
+                    shard, from: source, damage: quorum.restores.damage(of: shard))
             )
         case .probeSource(let source, let object):
-            restores.sources.probe(source, object) { [unowned self] in
+            archiveReads.sources.probe(source, object) { [unowned self] in
                 controllers.finish(waiter, error: $0)
             }
         case .tellShards(let group): tellShards(of: group, waiter)

@@ -11,7 +11,7 @@ import WireProtocol
 
 extension NodeServer {
     /// Answers `holdingsRequest`: the head, then each replica, then an empty frame.
-    func tellHoldings(to connection: RPCConnection) {
+    func sendHoldings(to connection: RPCConnection) {
         let known = context.cluster.book
         // Prefer the address in the cluster map to the one at which the caller reached this node.
         let told = known.nodes.first { $0.id == context.cluster.node }?.rpcAddress
@@ -26,7 +26,7 @@ extension NodeServer {
             controllerTerm: controllers.term, isControlled: controllers.isRegistered,
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
             groups: Array(context.cluster.map.groups.elements))
-        // Tools of lower levels take no more than they know.
+        // Tools of lower format versions take no more than they know.
         let levels = connection.peer?.levels ?? .first
         if keyring.state.number > 0, levels.highest >= FormatVersion.authentication.rawValue {
             var writer = ByteWriter()

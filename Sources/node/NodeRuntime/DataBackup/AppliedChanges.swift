@@ -19,13 +19,13 @@ struct AppliedChanges: Sendable {
     }
 
     var batches: KeptBatches
-    var noted: [EngineChanges.NotedChange]
+    var noted: [EngineChanges.RecordedChange]
     /// In the order in which they were applied.
     var parts: [Part]
     var time: Instant
 
     var byteCount: Int {
-        batches.byteCount + noted.count * MemoryLayout<EngineChanges.NotedChange>.stride
+        batches.byteCount + noted.count * MemoryLayout<EngineChanges.RecordedChange>.stride
     }
 
     func add(_ part: Part, to list: inout ChangeList) {

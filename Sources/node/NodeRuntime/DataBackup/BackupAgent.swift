@@ -44,17 +44,17 @@ final class BackupAgent {
             return disk.worker.submit { [path = disk.path] in ChangeSpool.clear(path) }
         }
         do throws(DatabaseError) {
-            let keeper = try ChangeUploader(
+            let uploader = try ChangeUploader(
                 place.archive(of: context.cluster.identity.cluster),
                 spool: ChangeSpool(
                     in: disk.path, on: disk.volume, bytesMax: context.settings.backupSpoolBytes),
                 memoryBytes: memoryBytes, metrics: context.metrics, log: context.log,
                 now: context.now,
                 ledger: PageLedger(changedBytesMin: context.limits.backupChangedBytesMin))
-            capture = ChangeCapture(keeper, changes, context.loop, completions: context.jobs)
+            capture = ChangeCapture(uploader, changes, context.loop, completions: context.jobs)
             for disk in disks { disk.checkpointGate = capture?.checkpointGate }
             for replica in replicas.all {
-                keeper.beginFirstCapture(replica.backedUpGroup, at: replica.store.state.applied)
+                uploader.beginFirstCapture(replica.backedUpGroup, at: replica.store.state.applied)
             }
         } catch {
             context.log.warning("cannot start the data backup", [LogField("reason", error.message)])
@@ -64,7 +64,7 @@ final class BackupAgent {
     /// Hands over what the logs tell of the time before the start. `found`: all replicas here, none of which has applied
     /// anything since.
     func recover(_ found: [(replica: any HostedReplica, source: SpanSource)]) {
-        guard let keeper = capture?.keeper else { return }
+        guard let uploader = capture?.uploader else { return }
         var recovered: [ChangeUploader.Recovered] = []
         for disk in disks {
             for engine in disk.allEngines {
@@ -73,28 +73,28 @@ final class BackupAgent {
                 recovered += sources.map { ChangeUploader.Recovered(source: $0, view: view) }
             }
         }
-        keeper.recover(recovered)
+        uploader.recover(recovered)
     }
 
     /// Logs watermarks and reports the upload's progress to the other replicas. Call every second.
     func reportProgress() {
         guard let capture else { return }
         markLogs(capture)
-        tellProgress(capture.keeper.current.progress)
+        sendProgress(capture.uploader.current.progress)
     }
 
     /// Continues the base backup. Call every second.
     func copyPages() {
-        guard let keeper = capture?.keeper else { return }
+        guard let uploader = capture?.uploader else { return }
         if pages == nil {
             do throws(DatabaseError) {
-                pages = try PageCopies(context, replicas: replicas, keeper)
+                pages = try PageCopies(context, replicas: replicas, uploader)
             } catch {
                 context.log.warning(
                     "cannot start the base backup", [LogField("reason", error.message)])
             }
         }
-        pages?.goOn()
+        pages?.advance()
     }
 
     func didRemove(_ replica: any HostedReplica) {
@@ -105,7 +105,7 @@ final class BackupAgent {
     /// Call after the loop has ended. It also aborts requests to the destination, so that no thread waits for one.
     func close() {
         capture?.tick()
-        capture?.keeper.close()
+        capture?.uploader.close()
         capture?.checkpointGate.close()
         context.settings.dataBackup?.store.abort()
         pages?.close()
@@ -123,7 +123,7 @@ final class BackupAgent {
     }
 
     /// Other replicas need to hold nothing of what is stored.
-    private func tellProgress(_ progress: [BackupProgress]) {
+    private func sendProgress(_ progress: [BackupProgress]) {
         var told: [NodeID: [BackupProgress]] = [:]
         for one in progress {
             guard let replica = replicas.replica(of: one.group) else { continue }

@@ -7,36 +7,36 @@ import NodeCore
 import ReplicationCore
 import StorageAPI
 
-/// There when the node has a place for backups of the data, from level 4 on. Owned by the node's event loop.
+/// There when the node has a place for backups of the data, from format version 4 on. Owned by the node's event loop.
 final class ChangeCapture {
     /// With so much a delivery does not wait for the next tick.
     private static let deliveryBytes = 256 << 10
     static let tickInterval = Nanoseconds.milliseconds(100)
 
-    let keeper: ChangeUploader
+    let uploader: ChangeUploader
     private let changes: EngineChanges
     private let loop: EventLoop
-    private var noted: [EngineChanges.NotedChange] = []
+    private var noted: [EngineChanges.RecordedChange] = []
     private var parts: [AppliedChanges.Part] = []
     private var minute: UInt64 = 0
     private let completions: Completions
     private(set) lazy var checkpointGate = CheckpointGate(loop) { [unowned self] ends, completion in
         deliver()
-        keeper.makeDurable(through: ends, via: completions, then: completion)
+        uploader.makeDurable(through: ends, via: completions, then: completion)
     }
 
     init(
-        _ keeper: ChangeUploader, _ changes: EngineChanges, _ loop: EventLoop,
+        _ uploader: ChangeUploader, _ changes: EngineChanges, _ loop: EventLoop,
         completions: Completions
     ) {
-        self.keeper = keeper
+        self.uploader = uploader
         self.changes = changes
         self.completions = completions
         self.loop = loop
     }
 
     /// `entries` were applied in one batch, which the engine has and `changes` still hold. `before`: where the replica stood.
-    func take(
+    func record(
         _ entries: ArraySlice<LogEntry>, of replica: GroupReplica, behind before: LogPosition
     ) {
         guard let last = entries.last else { return }
@@ -57,7 +57,7 @@ final class ChangeCapture {
         parts.append(
             AppliedChanges.Part(
                 run: run, start: start, noted: count..<noted.count,
-                floors: changes.notedFloors))
+                floors: changes.recordedFloors))
         if changes.endsSpan, replica.isLed {
             checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
         }
@@ -67,21 +67,21 @@ final class ChangeCapture {
     /// The replica is here no more. What it applied last is on its way before that is told.
     func forget(_ group: GroupID) {
         deliver()
-        keeper.forget(group)
+        uploader.forget(group)
     }
 
     private func deliver() {
         guard !parts.isEmpty else { return }
-        keeper.take(
+        uploader.take(
             AppliedChanges(
                 batches: changes.batch.takeKept(), noted: noted, parts: parts, time: loop.now))
         (noted, parts) = ([], [])
     }
 
-    /// Called every `tickInterval`, and before the keeper ends.
+    /// Called every `tickInterval`, and before the uploader ends.
     func tick() {
         deliver()
-        keeper.tick(at: loop.now)
+        uploader.tick(at: loop.now)
     }
 
     /// Whether the wall clock has come to another minute since the last call.

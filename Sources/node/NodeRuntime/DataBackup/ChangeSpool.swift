@@ -9,7 +9,7 @@ import Synchronization
 import WireProtocol
 
 /// Each object has the name that it will be stored under, and names sort by age. Read by the sender's thread too, otherwise
-/// the keeper's.
+/// the uploader's.
 final class ChangeSpool: Sendable {
     private static let noteBytesMax = 16 << 20
 
@@ -92,7 +92,7 @@ final class ChangeSpool: Sendable {
 
     // MARK: What is stored
 
-    func note(_ stored: [BackupProgress]) throws(DatabaseError) {
+    func record(_ stored: [BackupProgress]) throws(DatabaseError) {
         var writer = ByteWriter()
         writer.write(list: stored) { writer, one in one.encode(into: &writer) }
         try DurableFile.replace(notePath, with: writer.take(), bytesMax: Self.noteBytesMax)

@@ -25,7 +25,7 @@ final class ChangeUploader: Sendable {
         var neededLog: [GroupID: LogPosition] = [:]
         /// `ChangeTap.progress`.
         var progress: [BackupProgress] = []
-        /// When the keeper saw to it last.
+        /// When the uploader saw to it last.
         var time = Instant.origin
     }
 
@@ -53,9 +53,9 @@ final class ChangeUploader: Sendable {
 
     /// With so much on its way from the loop no burst of writes is lost, and a small machine has room for it.
     private static let deliveriesMin = 64 << 20
-    /// For so long the logs wait for a keeper whose disk does not answer.
+    /// For so long the logs wait for an uploader whose disk does not answer.
     private static let silenceMax = Nanoseconds.seconds(120)
-    private static let upkeepInterval = Nanoseconds.seconds(1)
+    private static let maintenanceInterval = Nanoseconds.seconds(1)
     private static let settleInterval = Nanoseconds.seconds(10)
     /// With so much it does not wait: a start reads all of the log that was not let go.
     private static let settleBytes = 64 << 20
@@ -128,7 +128,7 @@ final class ChangeUploader: Sendable {
             isTicking.store(false, ordering: .relaxed)
             state.now = now
             send(&state)
-            guard now - state.relievedAt >= Self.upkeepInterval else { return }
+            guard now - state.relievedAt >= Self.maintenanceInterval else { return }
             state.relievedAt = now
             relieve(&state)
             if now - state.settledAt >= Self.settleInterval
@@ -193,7 +193,7 @@ final class ChangeUploader: Sendable {
             metrics.backupFailures.increment()
             return error.message
         }
-        for part in shipment.parts { ledger.note(part.run, part.changes) }
+        for part in shipment.parts { ledger.record(part.run, part.changes) }
         return nil
     }
 
@@ -272,14 +272,14 @@ final class ChangeUploader: Sendable {
     }
 
     private func noteStored(_ tap: ChangeTap) throws(DatabaseError) {
-        try spool.note(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
+        try spool.record(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
     }
 
     private func look(_ state: inout State) {
         if state.tap.takeHasJoined() { settle(&state) }
         var report = state.tap.report(state.problem, at: state.now)
-        for place in report.duties.indices {
-            report.duties[place].pagesDue = state.pagesDue[report.duties[place].group] ?? 1
+        for index in report.duties.indices {
+            report.duties[index].pagesDue = state.pagesDue[report.duties[index].group] ?? 1
         }
         let outlook = Outlook(
             report: report,

@@ -11,7 +11,7 @@ import ShardCore
 import SystemdSupport
 import Threads
 
-/// Looks what is due, reads it on the surveyor's thread, and stores it on a thread of its own, which may wait. Owned by the
+/// Looks what is due, reads it on the scanner's thread, and stores it on a thread of its own, which may wait. Owned by the
 /// loop.
 final class PageCopies {
     /// Between two looks that found nothing. A table that is created needs no page when that is stored by then.
@@ -22,7 +22,7 @@ final class PageCopies {
 
     private let context: NodeContext
     private let replicas: any ReplicaLookup
-    private let keeper: ChangeUploader
+    private let uploader: ChangeUploader
     private let thread: WorkerThread
     private var isBusy = false
     /// Held here alone: no view of an engine may be left when that closes.
@@ -34,32 +34,32 @@ final class PageCopies {
     /// Groups that got more to be copied since the last look began.
     private var renewed: Set<GroupID> = []
 
-    init(_ context: NodeContext, replicas: any ReplicaLookup, _ keeper: ChangeUploader)
+    init(_ context: NodeContext, replicas: any ReplicaLookup, _ uploader: ChangeUploader)
         throws(DatabaseError)
     {
         self.context = context
         self.replicas = replicas
-        self.keeper = keeper
+        self.uploader = uploader
         thread = try WorkerThread(name: "backup-pages")
     }
 
     /// Called every second.
-    func goOn() {
+    func advance() {
         guard !isBusy, context.now >= notBefore else { return }
         isBusy = true
         renewed = []
-        let demands = keeper.current.report.duties.compactMap { duty in
+        let demands = uploader.current.report.duties.compactMap { duty in
             replicas.replica(backedUpAs: duty.group).map {
                 PageDemand(group: duty.group, shards: $0.store.backedUpShards, gap: duty.gap)
             }
         }
-        run { [keeper] () throws(DatabaseError) in
-            try keeper.ledger.next(demands) { (tables) throws(DatabaseError) in
-                try keeper.archive.pages(of: tables)
+        run { [uploader] () throws(DatabaseError) in
+            try uploader.ledger.next(demands) { (tables) throws(DatabaseError) in
+                try uploader.archive.pages(of: tables)
             }
         } then: { [unowned self] next in
             due = next.due
-            tellDue()
+            publishDue()
             guard let page = next.page else { return rest(renewed.isEmpty ? Self.restTime : .zero) }
             begin(page)
         }
@@ -68,16 +68,16 @@ final class PageCopies {
     /// What the backup has of these keys, if anything, does not lead to the present.
     func renew(_ range: KeyRange, of table: TableID, in group: GroupID) {
         renewed.insert(group)
-        tellDue()
-        thread.submit { [keeper] in keeper.ledger.renew(range, of: table, in: group) }
+        publishDue()
+        thread.submit { [uploader] in uploader.ledger.renew(range, of: table, in: group) }
         if !isBusy, failures == 0 { notBefore = .origin }
     }
 
     /// Controllers wait for it, so it must never be less than there is.
-    private func tellDue() {
+    private func publishDue() {
         var told = due
         for group in renewed { told[group] = max(told[group] ?? 0, 1) }
-        keeper.setPagesDue(told)
+        uploader.setPagesDue(told)
     }
 
     private func begin(_ due: DuePage) {
@@ -88,7 +88,7 @@ final class PageCopies {
         else { return rest(.seconds(1)) }
         do throws(DatabaseError) {
             let reading = try PageReading(
-                due, from: replica.store, mark: replica.mark, into: keeper.archive,
+                due, from: replica.store, mark: replica.mark, into: uploader.archive,
                 at: context.versionTime / 1_000_000, bytesMax: context.limits.backupPageBytesMax)
             current = (reading, replica)
             requestSlice()
@@ -107,7 +107,7 @@ final class PageCopies {
 
     private func readSlice(bytesMax: Int) {
         guard let (reading, replica) = current else { return }
-        context.jobs.run(on: replica.disk.surveyor) {
+        context.jobs.run(on: replica.disk.scanner) {
             reading.readSlice(bytesMax: bytesMax)
         } then: { [unowned self] in
             // Only a slice that was read brings this about, and none is read beside it.
@@ -135,15 +135,15 @@ final class PageCopies {
     }
 
     private func store(_ object: Bytes, _ page: StoredPage) {
-        run { [keeper] () throws(DatabaseError) in
-            try keeper.archive.store.put(page.name, object)
-            keeper.ledger.add(page)
+        run { [uploader] () throws(DatabaseError) in
+            try uploader.archive.store.put(page.name, object)
+            uploader.ledger.add(page)
         } then: { [unowned self] _ in
             context.metrics.backupPages.increment()
             context.metrics.backupPageBytes.increment(by: page.bytes)
             failures = 0
             rest(.zero)
-            goOn()
+            advance()
         }
     }
 

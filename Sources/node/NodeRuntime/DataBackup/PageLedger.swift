@@ -58,7 +58,7 @@ final class PageLedger: Sendable {
     }
 
     /// The changes of a run are stored.
-    func note(_ run: GroupRun, _ changes: ChangeList) {
+    func record(_ run: GroupRun, _ changes: ChangeList) {
         state.withLock { state in
             // Out of the dictionary, so that it is changed in place.
             var book = state.books.removeValue(forKey: run.group) ?? PageIndex()

@@ -10,7 +10,7 @@ import StorageAPI
 import Synchronization
 
 /// The records of a range of keys as they are behind one entry of the log, read piece by piece. The view ends with the last
-/// reference, which may be the surveyor's.
+/// reference, which may be the scanner's.
 final class PageReading: Sendable {
     enum Progress: Sendable {
         /// After a slice of so many bytes.
@@ -77,7 +77,7 @@ final class PageReading: Sendable {
     /// What the last call of `readSlice` read, however it ended.
     var lastSliceBytes: Int { state.withLock { $0.lastSliceBytes } }
 
-    /// On the surveyor's thread: takes in the next records.
+    /// On the scanner's thread: takes in the next records.
     func readSlice(bytesMax sliceBytes: Int) {
         state.withLock { state in
             do throws(DatabaseError) {

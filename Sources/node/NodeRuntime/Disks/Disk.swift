@@ -25,7 +25,7 @@ final class Disk {
     /// Gives space back: compactions that take long, so that nothing else waits behind them.
     private let reclaimer: WorkerThread
     /// Counts shards; slow and interruptible, so apart from checkpoints.
-    let surveyor: WorkerThread
+    let scanner: WorkerThread
     /// Reads pages of lists over many ranges, for clients that wait; and how many it has been given.
     let lister: WorkerThread
     var widePages = 0
@@ -95,7 +95,7 @@ final class Disk {
         ]
         worker = try WorkerThread(name: "disk\(index)-worker")
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
-        surveyor = try WorkerThread(name: "disk\(index)-survey", isBackground: true)
+        scanner = try WorkerThread(name: "disk\(index)-survey", isBackground: true)
         lister = try WorkerThread(name: "disk\(index)-list")
         transferThreads = try TransferThreads(disk: index)
         spills = try LogSpills(disk: index, path: path, metrics: metrics)
@@ -361,7 +361,7 @@ final class Disk {
     }
 
     /// A table or a replica is about to be deleted, which takes space before it frees any.
-    func makeRoomForDeletion() {
+    func releaseReserves() {
         guard isSpent else { return }
         space.didGiveUpReserves()
         probes.submit { [volume] in volume.removeReserves() }
@@ -372,11 +372,11 @@ final class Disk {
         if let pending = reclaims.takeUnsaved() {
             worker.submit { [path] in ReclaimFile(in: path).save(pending) }
         }
-        let lacksRoom = lackOfSpareRoom != nil || lackOfRoom != nil
+        let lacksRoom = lackOfSpareSpace != nil || lackOfRoom != nil
         guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else {
             return
         }
-        makeRoomForDeletion()
+        releaseReserves()
         // Not by the reclaimer: a checkpoint may wait for the room of files that it is to drop.
         let affected = engines.filter { work[$0.kind] != nil }.map(\.engine)
         checkpoint(affected) { [unowned self] in compact(work, lacksRoom: lacksRoom) }
@@ -488,7 +488,7 @@ final class Disk {
         for engine in allEngines { engine.endWaiting() }
         scheduler.close()
         scrub.close()
-        surveyor.finish()
+        scanner.finish()
         lister.close()
         transferThreads.close()
         spills.close()

@@ -22,7 +22,7 @@ extension Disk {
     }
 
     /// Why tables that are restored wait here, or nil.
-    var lackOfSpareRoom: String? {
+    var lackOfSpareSpace: String? {
         guard size.freeBytes < DiskSpace.spare(of: size.totalBytes) else { return nil }
         return
             "not enough disk space: the disk \(path) has \(size.freeBytes >> 20) MiB free,"

@@ -109,7 +109,7 @@ private final class ReadProbe: Sendable {
 extension NodeServer {
     /// One look at every disk. Leaders whose disk does not answer are given up here when no controller
     /// moves them.
-    func lookAtDisks() {
+    func probeDisks() {
         for disk in disks where disk.failure == nil {
             let wasSlow = disk.probes.isSlow
             let now = EventLoop.runningNow()

@@ -158,7 +158,7 @@ final class LogSpills {
     /// The fewest bytes that would let a waiting snapshot start; 0 if none waits.
     private static func snapshotShortfall(on disk: Disk, of replicas: GroupReplicas) -> UInt64 {
         let missing = replicas.elements.compactMap { replica -> UInt64? in
-            guard replica.disk === disk, let shortage = replica.fills.space.shortage else {
+            guard replica.disk === disk, let shortage = replica.snapshots.space.shortage else {
                 return nil
             }
             return shortage.neededBytes - min(shortage.neededBytes, shortage.availableBytes)

@@ -32,7 +32,7 @@ final class Handovers {
 
     private unowned let replica: any HandoverReplica
     private let context: NodeContext
-    private let snapshots: ReplicaFills
+    private let snapshots: SnapshotTransfers
     /// Finds the handovers of this node's replica of a group.
     private let find: (GroupID) -> Handovers?
     private var plan: Plan?
@@ -44,7 +44,7 @@ final class Handovers {
     private(set) var isStranded = false
 
     init(
-        _ replica: any HandoverReplica, _ context: NodeContext, snapshots: ReplicaFills,
+        _ replica: any HandoverReplica, _ context: NodeContext, snapshots: SnapshotTransfers,
         find: @escaping (GroupID) -> Handovers?
     ) {
         self.replica = replica
@@ -170,7 +170,7 @@ final class Handovers {
         if wait?.isOverdue(at: context.now) == true, let target = neighbour(receiving: held),
             target.isStranded
         {
-            target.snapshots.requestFill()
+            target.snapshots.requestSnapshot()
         }
         guard isPastRecovery() else { return nil }
         if replica.isLeader { return .refuse }
@@ -237,7 +237,7 @@ final class Handovers {
         self.wait = wait
         // A resync waits until the group has a majority without this replica. By now it has stopped appending anyway.
         if isStranded, replica.backlog.byteCount > context.limits.backlogBytesMax {
-            snapshots.requestFill()
+            snapshots.requestSnapshot()
         }
         replica.applyLater(after: wait.retryDelay(at: now))
     }

@@ -210,7 +210,7 @@ final class ArchiveReads {
     }
 
     /// Frees idle readers for other shards. Call every second.
-    func tidy() {
+    func releaseIdleReaders() {
         let now = context.now
         for reader in readers {
             guard let work = reader.work, now - work.asked >= Self.idleTime,

@@ -42,7 +42,7 @@ extension GroupReplica: ImportingReplica {
                 isThrottled: disk.scheduler.isThrottled(.move)
             )
             if cursor != nil, case .archive = source {
-                report.problem = disk.lackOfSpareRoom ?? node.restores.problem(of: id)
+                report.problem = disk.lackOfSpareSpace ?? node.archiveReads.problem(of: id)
             }
             return report
         }
@@ -58,7 +58,7 @@ extension GroupReplica: ImportingReplica {
         let target = isHere || others.isEmpty ? own : others[copies.turn % others.count].node
         if target == own {
             return node.shardReads.receive(
-                ShardRead(request: request, asker: target, came: context.now))
+                ShardRead(request: request, requester: target, came: context.now))
         }
         context.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
     }
@@ -67,9 +67,9 @@ extension GroupReplica: ImportingReplica {
         if chunkedCopy?.receive(answer) == true { return }
         if let fetch = copies.fetches[answer.token] {
             resume(fetch, with: answer)
-        } else if let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
+        } else if let index = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
         {
-            receivePart(answer, place)
+            receivePart(answer, index)
         } else if !programs.receive(answer) {
             receiveForTransaction(answer)
         }

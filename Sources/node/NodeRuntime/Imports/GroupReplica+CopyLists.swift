@@ -44,12 +44,12 @@ extension GroupReplica {
         return true
     }
 
-    func receivePart(_ answer: ShardRecords, _ place: Int) {
-        guard let part = copies.pages[place].unanswered[answer.token],
-            isSound(answer, asked: copies.pages[place].parts[part].asked)
+    func receivePart(_ answer: ShardRecords, _ index: Int) {
+        guard let part = copies.pages[index].unanswered[answer.token],
+            isSound(answer, asked: copies.pages[index].parts[part].asked)
         else { return }
-        copies.pages[place].take(answer)
-        if copies.pages[place].unanswered.isEmpty { finish(copies.pages.remove(at: place)) }
+        copies.pages[index].take(answer)
+        if copies.pages[index].unanswered.isEmpty { finish(copies.pages.remove(at: index)) }
     }
 
     private func finish(_ page: ShardCopies.Page) {
@@ -85,14 +85,14 @@ extension GroupReplica {
                 error: DatabaseError(
                     .unavailable, "the source group of a moving shard does not respond"))
         }
-        for place in copies.pages.indices {
-            for part in copies.pages[place].parts.indices
-            where copies.pages[place].parts[part].answer == nil
-                && now - copies.pages[place].parts[part].asked >= ShardCopies.answerWait
+        for index in copies.pages.indices {
+            for part in copies.pages[index].parts.indices
+            where copies.pages[index].parts[part].answer == nil
+                && now - copies.pages[index].parts[part].asked >= ShardCopies.answerWait
             {
-                copies.passOverReplica(asked: copies.pages[place].parts[part].asked, now: now)
-                copies.pages[place].parts[part].asked = now
-                ask(copies.pages[place].parts[part].request)
+                copies.passOverReplica(asked: copies.pages[index].parts[part].asked, now: now)
+                copies.pages[index].parts[part].asked = now
+                ask(copies.pages[index].parts[part].request)
             }
         }
     }

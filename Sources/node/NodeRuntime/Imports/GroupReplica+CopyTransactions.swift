@@ -18,7 +18,7 @@ extension GroupReplica {
             return false
         }
         var needs: [(key: WaitingTransactions.Key, need: WaitingTransactions.Need)] = []
-        func note(_ need: WaitingTransactions.Need, in owned: OwnedShard) throws(DatabaseError) {
+        func require(_ need: WaitingTransactions.Need, in owned: OwnedShard) throws(DatabaseError) {
             guard case .importing(.group(let source), _, .some) = owned.phase else { return }
             // What was written here since need not wait behind questions to a silent former owner.
             let version = context.now <= end ? try store.version(of: store.key.bytes) : nil
@@ -29,10 +29,10 @@ extension GroupReplica {
             needs.append((key, need))
         }
         for one in transaction.operations {
-            try note(one.dependsOnPrevious ? .value : .nothing, in: store.locate(one))
+            try require(one.dependsOnPrevious ? .value : .nothing, in: store.locate(one))
         }
         for watched in transaction.watched {
-            try note(.version, in: store.locate(watched.shard, watched.epoch, watched.key))
+            try require(.version, in: store.locate(watched.shard, watched.epoch, watched.key))
         }
         guard !needs.isEmpty else { return false }
         guard
@@ -58,7 +58,7 @@ extension GroupReplica {
             switch copies.transactions.takeOutcome() {
             case .ready(let operation, let waiter, let deadline):
                 guard node.sessions[waiter] != nil,
-                    !node.intake.take(Self.behindImport(operation), waiter)
+                    !node.intake.admit(Self.behindImport(operation), waiter)
                 else { continue }
                 // Among the postponed requests of its router it would lose the mark, and begin again.
                 copies.transactions.keepReady(operation, waiter, deadline: deadline)
@@ -110,7 +110,7 @@ extension GroupReplica {
             }
             // Watched records have no limit of bytes, and could use up the room that deletes need.
             if question.need == .version, let lack = disk.lackOfRoom { throw lack }
-            guard copies.transactions.hasRoomToLog else {
+            guard copies.transactions.canLogMore else {
                 return copies.transactions.putBack(token)
             }
             try enqueueImport(record, owned)

@@ -91,7 +91,7 @@ extension GroupReplica {
             return
         }
         let marked = fetch.operations.map { bytes, waiter in (Self.behindImport(bytes), waiter) }
-        node.intake.carryOutFirst(marked) { node.intake.take(marked[$0].0, marked[$0].1) }
+        node.intake.carryOutFirst(marked) { node.intake.admit(marked[$0].0, marked[$0].1) }
     }
 
     /// Marks that what the former owner has of all that the operation depends on is logged before it.
@@ -137,9 +137,9 @@ extension GroupReplica {
                 case .ending: return false
                 }
             }
-            node.intake.carryOutFirst(fetch.operations) { place in
+            node.intake.carryOutFirst(fetch.operations) { index in
                 let ((bytes, waiter), (present, excerpt)) = (
-                    fetch.operations[place], findings[place]
+                    fetch.operations[index], findings[index]
                 )
                 return bytes.withUnsafeBytes { bytes in
                     var reader = ByteReader(bytes)

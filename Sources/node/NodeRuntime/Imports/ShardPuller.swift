@@ -76,7 +76,7 @@ final class ShardPuller {
                 .move, bytes: pulled?.summary.cost ?? 0, records: pulled?.summary.records ?? 0)
             completion(pulled)
         }
-        task = services.restores.pull(
+        task = services.archiveReads.pull(
             records, for: owned, of: replica.group, from: query.from, bytesMax: bytesMax,
             then: finish)
         if task == nil { finish(nil) }
@@ -126,7 +126,7 @@ final class ShardPuller {
                     ? "direct shard copy is not possible: copying the remaining records through the Raft log"
                     : "a shard copy is stalled: no source replica can send its records", fields)
         }
-        if query.loggedIn != Term.none { services.snapshots.requestFill() }
+        if query.loggedIn != Term.none { services.snapshots.requestSnapshot() }
     }
 
     private func candidates() -> [SliceSource] {

@@ -9,7 +9,7 @@ import WireProtocol
 struct ShardRead {
     var request: ShardReadRequest
     /// May be this node.
-    var asker: NodeID
+    var requester: NodeID
     /// See `GroupReplica.answer`.
     var passesAll = false
     var came: Instant
@@ -40,7 +40,7 @@ final class ShardReadServer {
         guard read.request.to != nil else { return answer(read) }
         if waiting.isEmpty {
             if read.came <= context.shares.shardReads.end(from: read.came),
-                context.peers.hasRoom(to: read.asker)
+                context.peers.hasRoom(to: read.requester)
             {
                 return answer(read)
             }
@@ -56,7 +56,7 @@ final class ShardReadServer {
             var left = waiting.drop { start - $0.came > ShardCopies.answerWait }
             waiting = []
             while context.now <= start + TurnShares.engineShare, let read = left.popFirst() {
-                if context.peers.hasRoom(to: read.asker) {
+                if context.peers.hasRoom(to: read.requester) {
                     answer(read)
                 } else {
                     waiting.append(read)
@@ -75,7 +75,7 @@ final class ShardReadServer {
             let bytes = answer.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
             replica.disk.scheduler.didServe(bytes: bytes)
         }
-        guard read.asker != context.cluster.node else { return ownAnswers.append(answer) }
-        context.peers.send(.shardRecords, to: read.asker) { answer.encode(into: &$0) }
+        guard read.requester != context.cluster.node else { return ownAnswers.append(answer) }
+        context.peers.send(.shardRecords, to: read.requester) { answer.encode(into: &$0) }
     }
 }

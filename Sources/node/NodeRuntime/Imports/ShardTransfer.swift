@@ -72,7 +72,7 @@ final class ShardTransfer {
     func poll(as role: ImportContext.Role, cursor: CopyPosition) {
         settleProposal(cursor: cursor)
         let disk = replica.disk
-        var hasRoom = disk.lackOfRoom == nil && !(owned.isRestoring && disk.lackOfSpareRoom != nil)
+        var hasRoom = disk.lackOfRoom == nil && !(owned.isRestoring && disk.lackOfSpareSpace != nil)
         // A slice that the log waits for may use the same space as log entries.
         if case .follower(.some, _) = role {
             hasRoom = !disk.isSpent

@@ -22,15 +22,15 @@ struct ImportServices {
     let context: NodeContext
     let replicas: any ReplicaLookup
     let transfers: Transfers
-    let restores: ArchiveReads
-    let snapshots: ReplicaFills
+    let archiveReads: ArchiveReads
+    let snapshots: SnapshotTransfers
     let progress: ImportProgress
     /// Counts the transfers of all replicas on the same disk, which share the memory for slices.
     let importsOnDisk: () -> Int
 }
 
 /// Starts and ends a `ShardTransfer` for each import, gates the log on them, and serves pulls. Owned by the loop.
-final class ShardTransfers: TransferParty {
+final class ShardTransfers: TransferEndpoint {
     private static let pollInterval = Nanoseconds.milliseconds(50)
 
     private unowned let replica: any ImportingReplica
@@ -54,7 +54,7 @@ final class ShardTransfers: TransferParty {
 
     // MARK: Other replicas
 
-    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
+    func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {
         guard prepare() else {
             throw DatabaseError(
                 .unavailable,
@@ -113,7 +113,7 @@ final class ShardTransfers: TransferParty {
             {
                 isSuspect = true
             }
-            // Nothing is ingested below level 6.
+            // Nothing is ingested below format version 6.
             if case .shard = applied.command, context.level < .bulkTransfers { continue }
             isSuspect =
                 applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
@@ -188,7 +188,9 @@ final class ShardTransfers: TransferParty {
         } else {
             _ = transfer(blocked.range.shard, blocked.range.epoch)
             // The drop that would make room comes later in the log.
-            if replica.disk.isSpent, replica.holdsDroppedTable { services.snapshots.requestFill() }
+            if replica.disk.isSpent, replica.holdsDroppedTable {
+                services.snapshots.requestSnapshot()
+            }
         }
     }
 

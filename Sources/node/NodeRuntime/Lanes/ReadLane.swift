@@ -129,7 +129,7 @@ final class ReadLane {
                     bytes, for: operation, names, at: source.time),
                 presentBytes <= Self.recordBytesMax
             else { return false }
-            answer.tell(operation) {
+            answer.respond(operation) {
                 responses.writeResponse(token: token, flags: $0, sequencer: $1, payload: $2)
             }
             source.tally.add(

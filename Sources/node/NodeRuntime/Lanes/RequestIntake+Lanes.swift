@@ -14,7 +14,7 @@ extension RequestIntake {
         let fresh = sessions.filter { $0.leftByLane == nil }
         let began = now
         for (session, outcome) in zip(fresh, runLanes(of: fresh, from: began, until: end)) {
-            if let outcome { note(outcome, of: session, began: began) }
+            if let outcome { finish(outcome, of: session, began: began) }
             if outcome?.yield.left != 0 {
                 forLoop.append(session)
             } else if !session.unread.isEmpty {
@@ -32,16 +32,16 @@ extension RequestIntake {
         -> [ReadLane.Outcome?]
     {
         let clock = context.versionTime
-        let helpers = lanePace.helpers(for: sessions.map(\.unread.byteCount), at: began)
+        let helpers = laneScheduler.helpers(for: sessions.map(\.unread.byteCount), at: began)
         var outcomes = [ReadLane.Outcome?](repeating: nil, count: sessions.count)
         let waited = outcomes.withUnsafeMutableBufferPointer { buffer in
-            readers.share(parts: sessions.count, with: helpers) { [buffer] place in
-                guard place == 0 || now <= end else { return }
-                buffer[place] = runLane(of: sessions[place], at: began, clock: clock)
+            readers.share(parts: sessions.count, with: helpers) { [buffer] index in
+                guard index == 0 || now <= end else { return }
+                buffer[index] = runLane(of: sessions[index], at: began, clock: clock)
             }
         }
         let ended = now
-        lanePace.didShare(worked: ended - began - waited, waited: waited, at: ended)
+        laneScheduler.didShare(worked: ended - began - waited, waited: waited, at: ended)
         return outcomes
     }
 
@@ -70,18 +70,18 @@ extension RequestIntake {
         return outcome
     }
 
-    private func note(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
+    private func finish(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
         if outcome.yield.answered > 0 { costs.charge(outcome.timing, in: session) }
         session.didRunLane(leaving: outcome.yield.left)
         for (received, count) in outcome.frames {
             let waiter = Waiter(
                 slot: session.slot, generation: session.generation, token: 0, received: received)
             context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
-            context.times.note(waiter, .ok, count: count)
+            context.times.record(waiter, .ok, count: count)
         }
         for (group, reads) in outcome.tallies { replicas[group]?.count(reads) }
         context.metrics.gets.increment(by: UInt64(outcome.yield.answered))
         context.metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
-        lanePace.didSift(outcome.yield, at: began)
+        laneScheduler.didSift(outcome.yield, at: began)
     }
 }

@@ -1,5 +1,5 @@
-// The copy of a shard in clusters below level 6: the new owner's leader logs the records, one chunk at a time.
-// From level 6 on, `ShardTransfers` continues at the same cursor.
+// The copy of a shard in clusters below format version 6: the new owner's leader logs the records, one chunk at a time.
+// From format version 6 on, `ShardTransfers` continues at the same cursor.
 
 import KVBase
 import NodeCore
@@ -30,19 +30,19 @@ final class ChunkedCopy {
     private unowned let replica: any ChunkedCopyHost
     private let context: NodeContext
     private let progress: ImportProgress
-    private let restores: ArchiveReads
+    private let archiveReads: ArchiveReads
     /// Each shard has at most one chunk in flight.
     private var chunks: [Chunk] = []
     private var grantRequest: IORequest?
 
     init(
         _ replica: any ChunkedCopyHost, _ context: NodeContext, progress: ImportProgress,
-        restores: ArchiveReads
+        archiveReads: ArchiveReads
     ) {
         self.replica = replica
         self.context = context
         self.progress = progress
-        self.restores = restores
+        self.archiveReads = archiveReads
     }
 
     deinit { grantRequest?.cancel() }
@@ -60,8 +60,8 @@ final class ChunkedCopy {
             guard let owned = replica.store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase
             else { continue }
-            if let place = chunks.firstIndex(where: { $0.shard == id }) {
-                let chunk = chunks[place]
+            if let index = chunks.firstIndex(where: { $0.shard == id }) {
+                let chunk = chunks[index]
                 // Applying one may take many turns.
                 let isSilent =
                     now - chunk.asked >= ShardCopies.answerWait
@@ -73,10 +73,10 @@ final class ChunkedCopy {
                 if isSilent, !chunk.isLogged, case .group = source {
                     replica.passOverSource(asked: chunk.asked, now: now)
                 }
-                chunks.remove(at: place)
+                chunks.remove(at: index)
             }
             guard let cursor, !progress.isHeld(id) else { continue }
-            if case .archive = source, replica.disk.lackOfSpareRoom != nil { continue }
+            if case .archive = source, replica.disk.lackOfSpareSpace != nil { continue }
             guard let grant else {
                 requestGrant()
                 continue
@@ -93,7 +93,7 @@ final class ChunkedCopy {
                         epoch: owned.shard.epoch, token: token, from: cursor, to: nil,
                         bytesMax: UInt32(grant.chunkBytes)))
             case .archive(let records):
-                restores.ask(
+                archiveReads.ask(
                     records, for: owned, of: replica.group, from: cursor,
                     bytesMax: UInt32(grant.chunkBytes)
                 ) { [weak self] chunk in
@@ -117,16 +117,16 @@ final class ChunkedCopy {
 
     /// Returns false if the response is not for a chunk.
     func receive(_ answer: ShardRecords) -> Bool {
-        guard let place = chunks.firstIndex(where: { $0.token == answer.token }) else {
+        guard let index = chunks.firstIndex(where: { $0.token == answer.token }) else {
             return false
         }
-        install(answer, place)
+        install(answer, index)
         return true
     }
 
     /// Logs a chunk: its records, then the command that moves the cursor behind them.
-    private func install(_ answer: ShardRecords, _ place: Int) {
-        var chunk = chunks[place]
+    private func install(_ answer: ShardRecords, _ index: Int) {
+        var chunk = chunks[index]
         guard replica.isSound(answer, asked: chunk.asked), !chunk.isLogged,
             let owned = replica.store.state.shards[chunk.shard],
             case .importing(_, _, let cursor) = owned.phase, cursor == chunk.cursor
@@ -165,7 +165,7 @@ final class ChunkedCopy {
         replica.disk.scheduler.charge(
             .move, bytes: Int(chunk.bytes), peer: PeerLoad(strain: answer.strain))
         chunk.asked = context.now
-        chunks[place] = chunk
+        chunks[index] = chunk
     }
 }
 
@@ -174,7 +174,7 @@ extension GroupReplica: ChunkedCopyHost {
         guard chunkedCopy != nil || !store.imports.isEmpty else { return }
         let copy =
             chunkedCopy
-            ?? ChunkedCopy(self, context, progress: importProgress, restores: node.restores)
+            ?? ChunkedCopy(self, context, progress: importProgress, archiveReads: node.archiveReads)
         chunkedCopy = copy
         copy.advanceCopies()
     }

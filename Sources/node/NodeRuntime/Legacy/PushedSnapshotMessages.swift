@@ -1,6 +1,6 @@
 // Snapshots on the wire: chunks of records one way, acknowledgements the other.
 //
-// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `SnapshotTransfers`.
 
 import KVBase
 import NodeCore

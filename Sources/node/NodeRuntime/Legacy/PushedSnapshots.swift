@@ -1,4 +1,4 @@
-// Snapshots that a leader pushes, for clusters at format version 5 and below. Later ones use `ReplicaFills`.
+// Snapshots that a leader pushes, for clusters at format version 5 and below. Later ones use `SnapshotTransfers`.
 
 import KVBase
 import Metrics
@@ -20,11 +20,11 @@ final class PushedSnapshots {
     private unowned let replica: any PushedSnapshotHost
     private let context: NodeContext
     /// The pulled snapshots of the same replica, which take precedence.
-    private let pulled: ReplicaFills
+    private let pulled: SnapshotTransfers
     private var senders: [ReplicaID: SnapshotSender] = [:]
     private var incoming: SnapshotReceiver? { didSet { replica.wake() } }
 
-    init(_ replica: any PushedSnapshotHost, _ context: NodeContext, pulled: ReplicaFills) {
+    init(_ replica: any PushedSnapshotHost, _ context: NodeContext, pulled: SnapshotTransfers) {
         self.replica = replica
         self.context = context
         self.pulled = pulled
@@ -54,7 +54,7 @@ final class PushedSnapshots {
                 didEnd: { [unowned self] in end($0, failure: $1) })
             senders[target] = sender
             replica.logSnapshotStart(to: target, at: sender.position.index)
-            sender.pump()
+            sender.advance()
         } catch {
             replica.disk.report(error)
             // The core asks for another one after the next heartbeat.
@@ -106,7 +106,7 @@ final class PushedSnapshots {
                 return
             }
             receiver.heardAt = context.now
-            context.times.noteDisturbance(at: context.now)
+            context.times.recordDisturbance(at: context.now)
             receiver.add(chunk)
             try write(receiver)
         } catch {
@@ -203,7 +203,7 @@ final class PushedSnapshots {
 
 extension GroupReplica: PushedSnapshotHost {
     func makePushedSnapshots() -> PushedSnapshots {
-        let pushed = pushedSnapshots ?? PushedSnapshots(self, context, pulled: fills)
+        let pushed = pushedSnapshots ?? PushedSnapshots(self, context, pulled: snapshots)
         pushedSnapshots = pushed
         return pushed
     }

@@ -1,6 +1,6 @@
 // Reads a store piece by piece, so that the pieces add up to its state at one place of the log.
 //
-// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `SnapshotTransfers`.
 
 import KVBase
 import NodeCore
@@ -81,7 +81,7 @@ final class SnapshotReader {
     func didLog(bytes: Int) { budget.didLog(bytes: bytes) }
 
     /// The engine has taken a batch of the store.
-    func note(_ changes: EngineChanges) {
+    func record(_ changes: EngineChanges) {
         // The format version has risen. Ingested records are in no batch, so the present view is the last.
         guard changes.ingested.isEmpty else { return settle() }
         changedShardsSince = changedShardsSince || changes.changedState
@@ -274,7 +274,7 @@ struct SnapshotReaders {
 
     /// A reader may remove itself during this call, which therefore must not be `mutating`.
     func didCommit(_ changes: EngineChanges) {
-        for reader in readers { reader.takeUnretainedValue().note(changes) }
+        for reader in readers { reader.takeUnretainedValue().record(changes) }
     }
 }
 

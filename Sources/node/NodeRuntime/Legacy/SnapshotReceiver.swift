@@ -1,6 +1,6 @@
 // The follower's side of a snapshot: fills a new store and switches to it in one batch.
 //
-// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `SnapshotTransfers`.
 
 import KVBase
 import NodeCore

@@ -1,6 +1,6 @@
 // The leader's side of a snapshot: streams the pieces of a group.
 //
-// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `SnapshotTransfers`.
 
 import EventLoop
 import KVBase
@@ -74,7 +74,7 @@ final class SnapshotSender {
     private var isPaused: Bool { nextSequence > 0 && isHeld() }
 
     /// Reads and sends, as the disk's scheduler allows, until the window is full.
-    func pump() {
+    func advance() {
         guard !isRead, unacknowledged.count < Self.window, request == nil, !isPaused else { return }
         request = replica.disk.scheduler.request(.repair) { [weak self] grant in
             self?.request = nil
@@ -89,7 +89,7 @@ final class SnapshotSender {
                 .repair, bytes: pacedBytes, peer: PeerLoad(strain: strainThere))
             unacknowledged.append(chunk)
             send(chunk)
-            pump()
+            advance()
         } catch {
             didEnd(self, error.message)
             replica.disk.report(error)
@@ -109,7 +109,7 @@ final class SnapshotSender {
         if isRead, unacknowledged.isEmpty {
             didEnd(self, nil)
         } else {
-            pump()
+            advance()
         }
     }
 

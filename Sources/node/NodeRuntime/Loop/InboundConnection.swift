@@ -42,7 +42,7 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.quorumRequests, .node):
             guard sender != .none else { return }
             while !reader.isAtEnd {
-                node.quorum.ask(try QuorumRequest(from: &reader), for: .node(sender))
+                node.quorum.receive(try QuorumRequest(from: &reader), for: .node(sender))
             }
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
@@ -70,7 +70,7 @@ final class InboundConnection: RPCConnectionDelegate {
             guard let peer = connection.peer, peer.node != .none else { return }
             node.shardReads.receive(
                 ShardRead(
-                    request: try ShardReadRequest(from: &reader), asker: peer.node,
+                    request: try ShardReadRequest(from: &reader), requester: peer.node,
                     passesAll: peer.levels == .first, came: node.now))
         case (.shardRecords, .node):
             let records = try ShardRecords(from: &reader)
@@ -87,10 +87,10 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.backupProgress, .node):
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }
-            node.backup.capture?.keeper.didStore(progress)
+            node.backup.capture?.uploader.didStore(progress)
         case (.holdingsRequest, .operatorTool):
             try check(.viewer, connection)
-            node.tellHoldings(to: connection)
+            node.sendHoldings(to: connection)
         case (.scrubRequest, .operatorTool):
             try check(.operator, connection)
             let disks = node.maintenance.scrubs.status(for: try ScrubRequest(from: &reader))

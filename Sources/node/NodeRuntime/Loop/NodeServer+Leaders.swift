@@ -13,14 +13,14 @@ extension NodeServer {
         let session = sessions.open(connection)
         for replica in replicas.elements
         where replica.isLed && replica.isLeader && replica.core.canPropose && !replica.isFailed {
-            tell(session, replica)
+            sendLeader(to: session, replica)
         }
         return session
     }
 
     /// Tells routers and controllers at once that a replica leads and serves.
     func announce(_ replica: GroupReplica) {
-        for session in sessions.all { tell(session, replica) }
+        for session in sessions.all { sendLeader(to: session, replica) }
         context.reportSoon()
     }
 
@@ -30,12 +30,12 @@ extension NodeServer {
             if costs.isMeasuring { session.announceCosts() }
             for replica in replicas.elements
             where replica.isLed && !replica.isFailed && replica.core.canServeReads(at: now) {
-                tell(session, replica)
+                sendLeader(to: session, replica)
             }
         }
     }
 
-    private func tell(_ session: RouterSession, _ replica: GroupReplica) {
+    private func sendLeader(to session: RouterSession, _ replica: GroupReplica) {
         let leader = GroupLeader(
             group: replica.group, term: replica.core.term, node: context.cluster.node)
         session.connection.send(.leaderNotice) { leader.encode(into: &$0) }

@@ -175,9 +175,9 @@ final class PeerLinks {
     }
 
     /// Every other node, in order.
-    var pictures: [NodeStatus.PeerPicture] {
+    var statuses: [NodeStatus.PeerStatus] {
         links.elements.map {
-            NodeStatus.PeerPicture(
+            NodeStatus.PeerStatus(
                 node: $0.target, isOpen: $0.isOpen, sendFailures: $0.sendFailures,
                 pendingBytes: $0.client?.connection?.pendingBytes ?? 0, totals: $0.meter.totals)
         }

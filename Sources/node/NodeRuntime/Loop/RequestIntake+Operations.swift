@@ -11,7 +11,7 @@ import WireProtocol
 extension RequestIntake {
     /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
     func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
-        guard session.postponed.precede(operation) || !take(operation, waiter) else { return }
+        guard session.postponed.precede(operation) || !admit(operation, waiter) else { return }
         session.postponed.append(operation, waiter)
         resumeSoon()
     }
@@ -26,7 +26,7 @@ extension RequestIntake {
                 var reader = ByteReader(bytes)
                 let operation = try ClientOperation(from: &reader)
                 if let session { return carryOut(operation, waiter, session) }
-                guard take(operation, waiter) else {
+                guard admit(operation, waiter) else {
                     throw DatabaseError(.overloaded, "too many requests are in flight; try again")
                 }
             }
@@ -37,13 +37,13 @@ extension RequestIntake {
 
     /// For operations on one key that have waited for a former owner: what is postponed for that key came after them.
     /// `take` says of the one at a place whether it is dealt with; if not it is postponed, with its router's later ones.
-    func carryOutFirst(_ operations: [(Bytes, Waiter)], by take: (Int) -> Bool) {
+    func carryOutFirst(_ operations: [(Bytes, Waiter)], by admit: (Int) -> Bool) {
         var busy: Set<Int32> = []
         var left: [(Bytes, Waiter)] = []
-        for (place, (operation, waiter)) in operations.enumerated() {
+        for (index, (operation, waiter)) in operations.enumerated() {
             if sessions[waiter] == nil {
                 carryOut(operation, waiter)
-            } else if busy.contains(waiter.slot) || !take(place) {
+            } else if busy.contains(waiter.slot) || !admit(index) {
                 busy.insert(waiter.slot)
                 left.append((operation, responder.unconfirmed.withdraw(waiter)))
             }
@@ -76,22 +76,22 @@ extension RequestIntake {
     private func resume(_ session: RouterSession, until end: Instant) {
         while let (bytes, waiter) = session.postponed.first {
             guard now <= end, !session.isCongested else { return resumeSoon() }
-            guard take(bytes, waiter) else { return resumeSoon() }
+            guard admit(bytes, waiter) else { return resumeSoon() }
             session.postponed.removeFirst()
         }
     }
 
     /// For an operation that has waited, and has nothing to wait behind.
-    func take(_ operation: Bytes, _ waiter: Waiter) -> Bool {
+    func admit(_ operation: Bytes, _ waiter: Waiter) -> Bool {
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
             guard let operation = try? ClientOperation(from: &reader) else { return true }
-            return take(operation, responder.unconfirmed.withdraw(waiter))
+            return admit(operation, responder.unconfirmed.withdraw(waiter))
         }
     }
 
     /// False when the operation has to come again later.
-    private func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+    private func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard let replica = replicas[operation.group], !replica.isFailed else {
             responder.answer(
                 waiter,
@@ -99,7 +99,7 @@ extension RequestIntake {
                     .notLeader, "this node has no replica of group \(operation.group)"))
             return true
         }
-        guard context.refusesRequests else { return replica.take(operation, waiter) }
+        guard context.refusesRequests else { return replica.admit(operation, waiter) }
         replica.answerNotLeader(waiter)
         return true
     }

@@ -23,7 +23,7 @@ final class RequestIntake {
     /// These threads look keys up ahead of the loop, and run lanes beside it.
     let readers: Helpers
     private let observer: (any NodeObserver)?
-    @exclusivity(unchecked) var lanePace: LaneScheduler
+    @exclusivity(unchecked) var laneScheduler: LaneScheduler
     /// The sessions with frames that are not read to their end, in the order in which they are served.
     var unreadSessions: [RouterSession] = []
     /// A timer is set for `unreadSessions`. Otherwise they are read at the end of this turn.
@@ -46,7 +46,7 @@ final class RequestIntake {
         self.vitals = vitals
         self.readers = readers
         self.observer = observer
-        lanePace = LaneScheduler(
+        laneScheduler = LaneScheduler(
             threadsMax: min(context.settings.readThreads, readers.processors),
             turnBytesMin: context.limits.laneTurnBytesMin)
     }
@@ -67,7 +67,7 @@ final class RequestIntake {
         if isLed {
             context.metrics.requestFrames.increment()
             session.didReceiveFrame()
-            lanePace.didReceive(bytes: reader.remaining)
+            laneScheduler.didReceive(bytes: reader.remaining)
         }
         let now = now
         let frame = (
@@ -76,7 +76,7 @@ final class RequestIntake {
         let isFirst = session.unread.isEmpty
         // Not behind the timer of another session's backlog.
         let isForLanes =
-            isLed && !readsLater && lanePace.isWanted(unread: reader.remaining, at: now)
+            isLed && !readsLater && laneScheduler.isWanted(unread: reader.remaining, at: now)
         if isFirst, !wantsReadAhead, !isForLanes {
             var allowance = Allowance(end: context.shares.requests.end(from: now), requests: .max)
             try read(&reader, frame, session, &allowance)
@@ -109,10 +109,10 @@ final class RequestIntake {
                 try readOperations(&reader, frame.received, session, &allowance)
             }
         }
-        let asker = Waiter(
+        let requester = Waiter(
             slot: session.slot, generation: session.generation, token: 0, received: frame.received)
         while !reader.isAtEnd, allowance.takeRequest(at: now) {
-            quorum.ask(try QuorumRequest(from: &reader), for: .router(asker))
+            quorum.receive(try QuorumRequest(from: &reader), for: .router(requester))
         }
     }
 
@@ -180,7 +180,7 @@ final class RequestIntake {
         for session in chosen where sessions.isOpen(session) {
             if session.isBacklogged { suspend(session) } else { open.append(session) }
         }
-        if lanePace.isWanted(unread: open.reduce(0) { $0 + $1.unread.byteCount }, at: now) {
+        if laneScheduler.isWanted(unread: open.reduce(0) { $0 + $1.unread.byteCount }, at: now) {
             open = answerInLanes(open, until: end)
         }
         guard !open.isEmpty else { return }

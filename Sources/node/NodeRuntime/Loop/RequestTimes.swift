@@ -64,7 +64,7 @@ struct RequestTimes {
     var strain: UInt32 { latency.strain }
 
     /// Background work, here or on a follower, may be slowing requests.
-    mutating func noteDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
+    mutating func recordDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
 
     /// Called every `LatencyWindow.slice`.
     mutating func advance(to now: Instant) { latency.advance(isDisturbed: now < disturbedUntil) }
@@ -79,7 +79,7 @@ struct RequestTimes {
         return now.microseconds &- UInt32(truncatingIfNeeded: waited.count / 1_000)
     }
 
-    mutating func note(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
+    mutating func record(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
         let request = AnsweredRequest(waiter: waiter, result: result)
         let first =
             answered.last?.isLike(request) == true ? runs.removeLast().lowerBound : answered.count
@@ -87,7 +87,7 @@ struct RequestTimes {
         runs.append(first..<answered.count)
     }
 
-    mutating func noteRange(cameAt received: UInt32) { rangesAnswered.append(received) }
+    mutating func recordRange(cameAt received: UInt32) { rangesAnswered.append(received) }
 
     /// The turn's answers are about to leave.
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
@@ -148,12 +148,12 @@ extension NodeServer {
             let took = first.waiter.age(at: now)
             metrics.count(run.count, first.waiter.kind, first.result, took: took)
             guard slowBound.isPassed(by: took) else { continue }
-            for request in context.times.answered[run] { tellSlow(request, took: took) }
+            for request in context.times.answered[run] { logSlow(request, took: took) }
         }
         context.times.forgetTurn()
     }
 
-    private func tellSlow(_ request: AnsweredRequest, took: Nanoseconds) {
+    private func logSlow(_ request: AnsweredRequest, took: Nanoseconds) {
         metrics.countSlow(request.waiter.kind)
         func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
             LogField("\(name)_ms", duration.count / 1_000_000)

@@ -108,7 +108,7 @@ final class Responder {
             }
         }
         guard let session = sessions.session(of: waiter) else { return }
-        if !waiter.isTold { context.times.note(waiter, result) }
+        if !waiter.isTold { context.times.record(waiter, result) }
         observer?.didAnswer(waiter)
         session.respond(body)
     }

@@ -31,7 +31,7 @@ final class ExpirySweep {
         self.replicas = replicas
     }
 
-    /// The survey has found something expired in the shard.
+    /// The size scan has found something expired in the shard.
     func add(_ shard: ShardID, of replica: any HostedReplica) {
         guard shards.insert(shard).inserted else { return }
         let disk = replica.disk
@@ -65,7 +65,7 @@ final class ExpirySweep {
         else { return endStep(on: disk) }
         let behind = range.end == rest.end ? nil : range.end
         let view = try store.engine.snapshot()
-        context.jobs.fetch(on: disk.surveyor) {
+        context.jobs.fetch(on: disk.scanner) {
             SweepSlice(range, view, grant: grant) {
                 (try? $0.value.firstDeadline()).map { $0 < time } ?? false
             }

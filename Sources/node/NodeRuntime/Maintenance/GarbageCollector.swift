@@ -5,7 +5,7 @@ import ShardCore
 import StorageAPI
 
 /// Queues the stores that have records to delete, and works on the oldest first.
-final class GarbageCollection {
+final class GarbageCollector {
     private var replicas: [any HostedReplica] = []
     private var removed: [RemovedReplica] = []
 

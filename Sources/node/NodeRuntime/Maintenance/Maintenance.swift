@@ -3,9 +3,9 @@
 /// Connects the tasks that scan, verify and clean up a node's stores. Each runs in steps that a disk's scheduler
 /// grants, or that are short enough for the event loop.
 final class Maintenance {
-    let garbage = GarbageCollection()
+    let garbage = GarbageCollector()
     let tombstones: TombstoneSweep
-    let sizes: ShardSurvey
+    let sizes: SizeScanner
     let keySizes: KeySizeReporter
     let digests: ShardDigests
     let scrubs: ScrubScheduler
@@ -15,7 +15,7 @@ final class Maintenance {
     init(_ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk]) {
         self.disks = disks
         tombstones = TombstoneSweep(replicas: replicas, jobs: context.jobs)
-        sizes = ShardSurvey(
+        sizes = SizeScanner(
             context, replicas: replicas, expiries: ExpirySweep(context, replicas: replicas))
         keySizes = KeySizeReporter(context, replicas: replicas, sizes: sizes)
         digests = ShardDigests(context, replicas: replicas)

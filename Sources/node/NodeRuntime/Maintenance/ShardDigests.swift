@@ -11,7 +11,7 @@ import SystemdSupport
 import Threads
 
 /// One shard as a replica held it behind one entry of the log, digested piece by piece. The view
-/// ends with the last reference, which may be the surveyor's. It cannot be renewed between pieces: replicas are
+/// ends with the last reference, which may be the scanner's. It cannot be renewed between pieces: replicas are
 /// comparable only at the same log index, and each reads at its own speed.
 final class ShardDigestScan: Sendable {
     struct Progress: Sendable {
@@ -139,13 +139,13 @@ final class ShardDigestScan: Sendable {
 /// Computes the digests that the log asks for, one shard at a time in each lane, and keeps them for heartbeats.
 final class ShardDigests {
     /// Each holds a view of an engine.
-    private static let digestionsMax = 16
+    private static let jobsMax = 16
     /// A verification inspects every shard, and heartbeats must not carry all of them for good.
     private static let inspectionLifetime = Nanoseconds.seconds(30)
 
     private let context: NodeContext
     private let replicas: any ReplicaLookup
-    private var digestions: [ShardDigestScan] = []
+    private var jobs: [ShardDigestScan] = []
     /// Those with a slice that waits for the scheduler or is being digested.
     private var busyLanes: Set<ShardDigestScan.Lane> = []
     private var made: [(digest: ShardDigest, until: Instant)] = []
@@ -157,11 +157,11 @@ final class ShardDigests {
 
     /// Stops reading the shard. A finished digest stays.
     func cancel(_ shard: ShardID, of group: GroupID) {
-        digestions.removeAll { $0.group == group && $0.owned.shard.id == shard }
+        jobs.removeAll { $0.group == group && $0.owned.shard.id == shard }
     }
 
     /// Releases all views, as the engines require before they close.
-    func close() { (digestions, made) = ([], []) }
+    func close() { (jobs, made) = ([], []) }
 
     /// Called when the engine holds exactly what the entry that asked has left. Replaces an earlier digest of the shard.
     func start(_ owned: OwnedShard, of replica: any HostedReplica, checksCollections: Bool)
@@ -169,7 +169,7 @@ final class ShardDigests {
     {
         made.removeAll { $0.digest.group == replica.group && $0.digest.shard == owned.shard.id }
         cancel(owned.shard.id, of: replica.group)
-        guard digestions.count < Self.digestionsMax else {
+        guard jobs.count < Self.jobsMax else {
             context.log.warning(
                 "shard checksum skipped: too many are in progress",
                 [LogField("shard", owned.shard.id), LogField("group", replica.group)])
@@ -183,33 +183,33 @@ final class ShardDigests {
         let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
         let collections =
             checksCollections ? CollectionScan(of: owned, in: store.id, at: time) : nil
-        digestions.append(
+        jobs.append(
             try ShardDigestScan(
                 owned, in: store, lane: lane, floor: replica.mark, collections: collections))
         continueDigests(in: lane, on: replica.disk)
     }
 
     private func continueDigests(in lane: ShardDigestScan.Lane, on disk: Disk) {
-        guard nextDigestion(in: lane) != nil, busyLanes.insert(lane).inserted else { return }
+        guard nextJob(in: lane) != nil, busyLanes.insert(lane).inserted else { return }
         disk.scheduler.request(lane.ioClass) { [unowned self] grant in
-            guard let digestion = nextDigestion(in: lane),
-                let store = replica(for: digestion)?.store
+            guard let job = nextJob(in: lane),
+                let store = replica(for: job)?.store
             else {
                 return endSlice(in: lane, on: disk, bytes: 0)
             }
-            let recordsBefore = digestion.current.digest.records
-            let scan = digestion.nextScan(for: store.sizes)
-            context.jobs.fetch(on: disk.surveyor) {
-                digestion.digestSlice(bytesMax: grant.bytes, counting: scan)
+            let recordsBefore = job.current.digest.records
+            let scan = job.nextScan(for: store.sizes)
+            context.jobs.fetch(on: disk.scanner) {
+                job.digestSlice(bytesMax: grant.bytes, counting: scan)
             } then: { [unowned self] (slice: (bytes: Int, scan: SegmentScan?)) in
                 if let scan = slice.scan { store.sizes.record(scan) }
-                let progress = digestion.current
+                let progress = job.current
                 if let failure = progress.failure {
-                    digestions.removeAll { $0 === digestion }
+                    jobs.removeAll { $0 === job }
                     disk.report(failure)
                 } else if progress.isComplete {
-                    finish(digestion, progress)
-                    digestions.removeAll { $0 === digestion }
+                    finish(job, progress)
+                    jobs.removeAll { $0 === job }
                 }
                 endSlice(
                     in: lane, on: disk, bytes: slice.bytes,
@@ -219,10 +219,10 @@ final class ShardDigests {
     }
 
     /// The oldest one that is still wanted.
-    private func nextDigestion(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
-        while let digestion = digestions.first(where: { $0.lane == lane }) {
-            if replica(for: digestion) != nil { return digestion }
-            digestions.removeAll { $0 === digestion }
+    private func nextJob(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
+        while let job = jobs.first(where: { $0.lane == lane }) {
+            if replica(for: job) != nil { return job }
+            jobs.removeAll { $0 === job }
         }
         return nil
     }
@@ -235,12 +235,12 @@ final class ShardDigests {
         continueDigests(in: lane, on: disk)
     }
 
-    private func finish(_ digestion: ShardDigestScan, _ progress: ShardDigestScan.Progress) {
-        guard replica(for: digestion) != nil else { return }
+    private func finish(_ job: ShardDigestScan, _ progress: ShardDigestScan.Progress) {
+        guard replica(for: job) != nil else { return }
         var digest = ShardDigest(
-            group: digestion.group, replica: digestion.replica, shard: digestion.owned.shard.id,
-            epoch: digestion.owned.shard.epoch, index: digestion.index,
-            digest: progress.digest.value, records: progress.digest.records, floor: digestion.floor)
+            group: job.group, replica: job.replica, shard: job.owned.shard.id,
+            epoch: job.owned.shard.epoch, index: job.index,
+            digest: progress.digest.value, records: progress.digest.records, floor: job.floor)
         digest.collections = progress.collections
         let isInspection = digest.collections != nil
         made.append((digest, isInspection ? context.now + Self.inspectionLifetime : .distantFuture))
@@ -248,11 +248,11 @@ final class ShardDigests {
     }
 
     /// Nil when the digest is not wanted any more.
-    private func replica(for digestion: ShardDigestScan) -> (any HostedReplica)? {
-        let shard = digestion.owned.shard
+    private func replica(for job: ShardDigestScan) -> (any HostedReplica)? {
+        let shard = job.owned.shard
         let replica = replica(
-            digestion.replica, of: digestion.group, with: shard.id, shard.epoch)
-        let isNewest = digestions.contains { $0 === digestion }
+            job.replica, of: job.group, with: shard.id, shard.epoch)
+        let isNewest = jobs.contains { $0 === job }
         return replica?.isFailed == false && isNewest ? replica : nil
     }
 

@@ -10,7 +10,7 @@ import Threads
 import ValueCore
 
 /// Scans the shards that are led here, and keeps their latest size reports. `StoreSizes` decides what is read.
-final class ShardSurvey {
+final class SizeScanner {
     private let context: NodeContext
     private let replicas: any ReplicaLookup
     private let expiries: ExpirySweep
@@ -46,7 +46,7 @@ final class ShardSurvey {
         var expiring: [Int: SweepWork] = [:]
         for replica in replicas.all {
             let store = replica.store
-            guard isSurveyed(replica) else {
+            guard isScanned(replica) else {
                 store.sizes.tickAsFollower()
                 continue
             }
@@ -54,7 +54,7 @@ final class ShardSurvey {
             store.sizes.tick(at: time)
             expiring[replica.disk.index, default: SweepWork()].add(store.sizes.takeExpiringWrites())
             publishSizes(of: replica)
-            requestSurveyStep(of: replica)
+            requestStep(of: replica)
         }
         for disk in disks {
             disk.scheduler.observe(expiringWrites: expiring[disk.index] ?? SweepWork())
@@ -69,18 +69,18 @@ final class ShardSurvey {
         publishSizes(of: replica)
     }
 
-    private func isSurveyed(_ replica: any HostedReplica) -> Bool {
+    private func isScanned(_ replica: any HostedReplica) -> Bool {
         replicas.replica(of: replica.group) === replica && replica.isLeader && !replica.isFailed
     }
 
     /// The scheduler's queue makes the groups of a disk take turns.
-    private func requestSurveyStep(of replica: any HostedReplica) {
-        guard isSurveyed(replica), replica.store.sizes.isSurveying,
+    private func requestStep(of replica: any HostedReplica) {
+        guard isScanned(replica), replica.store.sizes.isScanning,
             busy.insert(replica.group).inserted
         else { return }
         replica.disk.scheduler.request(.scan) { [unowned self] grant in
             do throws(DatabaseError) {
-                try runSurveyStep(of: replica, bytesMax: grant.bytes)
+                try runStep(of: replica, bytesMax: grant.bytes)
             } catch {
                 busy.remove(replica.group)
                 replica.disk.report(error)
@@ -89,29 +89,29 @@ final class ShardSurvey {
     }
 
     /// Each step has a view of its own, so that none holds space for long.
-    private func runSurveyStep(of replica: any HostedReplica, bytesMax: Int) throws(DatabaseError) {
-        guard isSurveyed(replica) else { return endSurveyStep(of: replica, []) }
+    private func runStep(of replica: any HostedReplica, bytesMax: Int) throws(DatabaseError) {
+        guard isScanned(replica) else { return endStep(of: replica, []) }
         let store = replica.store
         store.sizes.track(store.state, in: store.id)
         let scans = store.sizes.nextScans(bytesMax: bytesMax)
         publishSizes(of: replica)
-        guard !scans.isEmpty else { return endSurveyStep(of: replica, []) }
+        guard !scans.isEmpty else { return endStep(of: replica, []) }
         let view = try store.engine.snapshot()
-        context.jobs.fetch(on: replica.disk.surveyor) {
+        context.jobs.fetch(on: replica.disk.scanner) {
             defer { view.release() }
             return SegmentScan.read(scans, from: view, bytesMax: bytesMax)
         } then: { [unowned self] (attempted: [SegmentScan]) in
-            endSurveyStep(of: replica, attempted)
+            endStep(of: replica, attempted)
         }
     }
 
-    private func endSurveyStep(of replica: any HostedReplica, _ scans: [SegmentScan]) {
+    private func endStep(of replica: any HostedReplica, _ scans: [SegmentScan]) {
         let bytes = scans.reduce(0) { $0 + $1.chargedBytes }
         replica.disk.scheduler.charge(
             .scan, bytes: bytes, cost: replica.store.sizes.charge(forReading: bytes))
-        for scan in scans { replica.store.sizes.didSurvey(scan) }
+        for scan in scans { replica.store.sizes.didScan(scan) }
         busy.remove(replica.group)
-        requestSurveyStep(of: replica)
+        requestStep(of: replica)
     }
 
     /// A shard on the move keeps the figure that it left with until its new group has all of it.

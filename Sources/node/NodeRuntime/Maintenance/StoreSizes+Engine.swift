@@ -7,7 +7,7 @@ import StorageAPI
 
 extension StoreSizes {
     /// Called with every batch that the engine has taken.
-    mutating func note(_ changes: EngineChanges) {
+    mutating func record(_ changes: EngineChanges) {
         if changes.changedState { noteChangedShards() }
         guard !isEmpty else { return }
         changes.batch.forEachOperation { operation in
@@ -34,16 +34,16 @@ extension SegmentScan {
     /// Passing over a deleted record takes about as long as reading so many bytes.
     private static let deletedRecordBytes = 128
     private static let seekBytes = 4 << 10
-    static let surveyBytesMin = 2 << 20
+    static let scanBytesMin = 2 << 20
 
-    /// What a scan of the survey is charged. One that stopped early has used its budget, if only on deleted records.
-    var chargedBytes: Int { max(bytesRead, stop == nil ? Self.seekBytes : Self.surveyBytesMin) }
+    /// What a scan of the size scan is charged. One that stopped early has used its budget, if only on deleted records.
+    var chargedBytes: Int { max(bytesRead, stop == nil ? Self.seekBytes : Self.scanBytesMin) }
 
     /// Attempts scans until about `bytesMax` are read, and returns those. One that fails stays unfinished; the scrub
     /// reports damage. `scanBytesMin`: a segment up to this size is read in one piece.
     static func read(
         _ scans: [SegmentScan], from view: any EngineReader, bytesMax: Int,
-        scanBytesMin: Int = SegmentScan.surveyBytesMin
+        scanBytesMin: Int = SegmentScan.scanBytesMin
     ) -> [SegmentScan] {
         var attempted: [SegmentScan] = []
         var room = bytesMax

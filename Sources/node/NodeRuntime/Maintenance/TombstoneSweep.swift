@@ -46,7 +46,7 @@ final class TombstoneSweep {
     private func sweep(_ replica: any HostedReplica, _ grant: IOGrant) throws(DatabaseError) {
         let (store, disk) = (replica.store, replica.disk)
         let (range, view) = (store.sweeps[0], try store.engine.snapshot())
-        jobs.fetch(on: disk.surveyor) {
+        jobs.fetch(on: disk.scanner) {
             SweepSlice(range, view, grant: grant) { $0.isTombstone }
         } then: { [unowned self] (slice: SweepSlice) in
             endStep(on: disk, slice.work)

@@ -1,5 +1,5 @@
-// Who this node is, and at which level it works: written into every data directory when a controller
-// admits it, and when the level rises.
+// Who this node is, and at which format version it works: written into every data directory when a controller
+// admits it, and when the format version rises.
 
 import BuildInfo
 import Glibc
@@ -51,7 +51,7 @@ struct NodeIdentity: Hashable {
             else { throw damaged }
             levels.inForce = inForce
         case let later where later > 2:
-            // Its level names the version to install, if it has one still.
+            // Its format version names the version to install, if it has one still.
             do throws(DatabaseError) {
                 _ = try mark()
             } catch {
@@ -102,7 +102,7 @@ struct NodeIdentity: Hashable {
         try DurableFile.replace("\(directory)/\(Self.fileName)", with: Bytes(text.utf8))
     }
 
-    /// The node that the directories belong to, at the lowest of their levels; nil when all are fresh.
+    /// The node that the directories belong to, at the lowest of their format versions; nil when all are fresh.
     /// Throws when they contradict each other or stand in other places than before. `found`: what each
     /// directory has, nil for one that is fresh or cannot be read.
     static func common(

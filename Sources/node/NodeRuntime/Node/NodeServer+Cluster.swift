@@ -31,7 +31,7 @@ extension NodeServer: ControllerLinkDelegate {
         try identity.write(to: disks.map { ($0.index, $0.path) }, levels)
         context.cluster.written(identity)
         context.cluster.levels.written(levels)
-        // The level may have been in force before this node came.
+        // The format version may have been in force before this node came.
         backup.open()
         publishStatus()
         log.notice(

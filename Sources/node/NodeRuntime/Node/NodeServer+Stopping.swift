@@ -79,9 +79,9 @@ extension NodeServer {
     func close() {
         // Views of an engine must be gone before it closes.
         for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
-        for replica in replicas.elements { replica.fills.end() }
+        for replica in replicas.elements { replica.snapshots.end() }
         backup.close()
-        restores.close()
+        archiveReads.close()
         maintenance.digests.close()
         context.jobs.close()
         vitals.close()

@@ -20,7 +20,7 @@ extension NodeServer {
     private func tick() {
         ticks.begin(at: now)
         status.countTick()
-        lookAtDisks()
+        probeDisks()
         let now = now
         for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
         for disk in disks
@@ -29,11 +29,11 @@ extension NodeServer {
         }
         for disk in disks { disk.paceWrites() }
         quorum.tick(lifecycle.rollbackGuard)
-        maintenance.garbage.step(isBackupRecovering: backup.capture?.keeper.isRecovering == true)
+        maintenance.garbage.step(isBackupRecovering: backup.capture?.uploader.isRecovering == true)
         tickTimer?.restart(after: ticks.end(work: nextWork) - self.now)
     }
 
-    /// Upkeep takes a step with each tick. That it has begun is found out by the next one, whenever that is.
+    /// Maintenance takes a step with each tick. That it has begun is found out by the next one, whenever that is.
     private var nextWork: Instant {
         guard !replicas.hasOwners, maintenance.garbage.isEmpty else { return .origin }
         return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }

@@ -76,7 +76,7 @@ final class NodeServer: LoopService {
 
     let maintenance: Maintenance
     let backup: BackupAgent
-    let restores: ArchiveReads
+    let archiveReads: ArchiveReads
     let transfers: Transfers
     let shardReads: ShardReadServer
     let strainExchange: StrainExchange
@@ -139,14 +139,16 @@ final class NodeServer: LoopService {
         backup = BackupAgent(
             context, replicas: replicas, disks: disks, changes: changes,
             memoryBytes: environment.memoryBytes)
-        restores = ArchiveReads(context, replicas: replicas)
-        transfers = Transfers(context, replicas: replicas) { [replicas] in replicas[$0]?.party($1) }
+        archiveReads = ArchiveReads(context, replicas: replicas)
+        transfers = Transfers(context, replicas: replicas) { [replicas] in
+            replicas[$0]?.endpoint($1)
+        }
         shardReads = ShardReadServer(context, replicas: replicas)
         strainExchange = StrainExchange(context, replicas: replicas, disks: disks)
         hub = HubServer(context, replicas: replicas)
         quorum = QuorumService(
             context, replicas: replicas, sessions: sessions, controllers: controllers,
-            sizes: maintenance.sizes, restores: restores)
+            sizes: maintenance.sizes, archiveReads: archiveReads)
         costs = RequestCosts(
             context, replicas: replicas, sessions: sessions, disks: disks, vitals: vitals,
             load: load, seed: incarnation)
@@ -176,7 +178,7 @@ final class NodeServer: LoopService {
         status.endRecovery()
         keyring.knowsNode = { [unowned self] in context.cluster.isNode($0, named: $1) }
         context.peers.didLose = { [unowned self] in peerLost($0, $1) }
-        context.peers.didOpen = { [unowned self] in quorum.keepers.didReach($0) }
+        context.peers.didOpen = { [unowned self] in quorum.antiEntropy.didReach($0) }
         context.peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in
             roundTrip.observe($0.duration)
         }
@@ -270,10 +272,10 @@ final class NodeServer: LoopService {
         for disk in disks { disk.submit() }
         if controllers.flush() {
             maintenance.sizes.forgetChanges()
-            quorum.keepers.forgetChanges()
+            quorum.antiEntropy.forgetChanges()
         }
         context.shares = TurnShares()
-        intake.lanePace.endTurn()
+        intake.laneScheduler.endTurn()
         measureAnswers()
         sessions.flush()
         context.peers.flush()
@@ -310,7 +312,7 @@ final class NodeServer: LoopService {
             replica.settledWrites.age(at: now)
             replica.answerOverdue()
             if replica.disk.isSpent, replica.holdsDroppedTable {
-                replica.disk.makeRoomForDeletion()
+                replica.disk.releaseReserves()
             }
             replica.pushedSnapshots?.dropIfUnneeded()
         }
@@ -321,8 +323,8 @@ final class NodeServer: LoopService {
         maintenance.scrubs.tick()
         markDisks()
         backup.reportProgress()
-        restores.tidy()
-        quorum.refills.tick()
+        archiveReads.releaseIdleReaders()
+        quorum.restores.tick()
         backup.copyPages()
         publishStatus()
     }
@@ -330,7 +332,7 @@ final class NodeServer: LoopService {
     func checkpoint(_ disk: Disk) {
         disk.checkpoint(
             replicas.elements.filter { $0.disk === disk && !$0.isFailed },
-            backedUp: backup.capture?.keeper.neededLog(at: now))
+            backedUp: backup.capture?.uploader.neededLog(at: now))
         guard disk.failure == nil, disk.log.bytesSinceOldestNeeded > Self.stoppedLogBytesMax
         else { return }
         for replica in replicas.elements where replica.disk === disk && replica.isFailed {
@@ -356,7 +358,7 @@ final class NodeServer: LoopService {
 
     private func peerLost(_ peer: NodeID, _ reason: DatabaseError?) {
         controllers.reportUnreachable(peer)
-        quorum.keepers.didLose(peer)
+        quorum.antiEntropy.didLose(peer)
         for replica in replicas.elements {
             for member in replica.core.membership.all where member.node == peer {
                 replica.step(.unreachable(member.replica))

@@ -41,7 +41,7 @@ final class VitalsProbe: VitalsSource, Sendable {
                     quota.withLock { $0 = current }
                     quotaDue = .monotonic + Self.quotaInterval
                 }
-                meter.withLock { $0.noteWakeUp(at: .monotonic) }
+                meter.withLock { $0.recordWakeUp(at: .monotonic) }
             } while closed.wait(VitalsMeter.sleepTime) == nil
         }
     }

@@ -69,7 +69,7 @@ final class ProgramQueue {
 
     // MARK: Events
 
-    func take(
+    func admit(
         _ operation: ClientOperation, _ waiter: Waiter,
         within transaction: EnclosingTransaction? = nil
     ) throws(DatabaseError) {

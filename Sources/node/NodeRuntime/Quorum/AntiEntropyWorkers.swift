@@ -11,15 +11,15 @@ import WireProtocol
 
 /// One worker per shard. It is safe for two nodes to run one for the same shard.
 final class AntiEntropyWorkers {
-    private struct Kept {
+    private struct Assignment {
         var replica: ReplicaID
-        var keeper: AntiEntropyWorker
+        var worker: AntiEntropyWorker
         /// The scheduler of the replica's disk.
         let scheduler: DiskScheduler
         var request: IORequest?
-        /// Kept until the keeper sends something that is charged.
+        /// Kept until the worker sends something that is charged.
         var hasGrant = false
-        /// The replacement of an owner is paused. The keeper has no other job meanwhile.
+        /// The replacement of an owner is paused. The worker has no other job meanwhile.
         var isPaused = false
         /// Where the newest delete is looked up, which not every tick does.
         var newestDelete = Sequencer.zero
@@ -27,13 +27,13 @@ final class AntiEntropyWorkers {
 
     private struct Sent {
         var shard: ShardID
-        /// The keeper's.
+        /// The worker's.
         var number: UInt64
         var at: Instant
     }
 
     private static let tickInterval = Nanoseconds.milliseconds(100)
-    private static let lookInterval = Nanoseconds.seconds(1)
+    private static let reviewInterval = Nanoseconds.seconds(1)
     /// A request is forgotten after this long without a response.
     private static let answerTime = Nanoseconds.seconds(60)
 
@@ -41,8 +41,8 @@ final class AntiEntropyWorkers {
     var send: (QuorumRequest, NodeID?) -> Void = { _, _ in }
     private let context: NodeContext
     private let replicas: GroupReplicas
-    private let sizes: ShardSurvey
-    private var kept = SortedRecords<ShardID, Kept>()
+    private let sizes: SizeScanner
+    private var kept = SortedRecords<ShardID, Assignment>()
     /// By the number that a request had on its way, which no other ever has. For look-up only.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber: UInt64 = 0
@@ -52,14 +52,14 @@ final class AntiEntropyWorkers {
     private var changed: [ShardID] = []
     /// The bytes of the hints that are kept for other replicas, as counted last.
     private(set) var hintBytes: UInt64 = 0
-    /// When another node's keeper asked for a shard last, or this node was first there. For look-up only.
+    /// When another node's worker asked for a shard last, or this node was first there. For look-up only.
     private var heardAt: [ShardID: Instant] = [:]
     /// Connections that broke since the last look: a node may be back by now. For look-up only.
     private var lost: Set<NodeID> = []
     private var tickAt = Instant.origin
-    private var lookAt = Instant.origin
+    private var reviewAt = Instant.origin
 
-    init(_ context: NodeContext, replicas: GroupReplicas, sizes: ShardSurvey) {
+    init(_ context: NodeContext, replicas: GroupReplicas, sizes: SizeScanner) {
         self.context = context
         self.replicas = replicas
         self.sizes = sizes
@@ -69,16 +69,16 @@ final class AntiEntropyWorkers {
         let now = context.now
         guard now >= tickAt else { return }
         tickAt = now + Self.tickInterval
-        if now >= lookAt {
-            lookAt = now + Self.lookInterval
-            look()
+        if now >= reviewAt {
+            reviewAt = now + Self.reviewInterval
+            review()
         }
-        for one in kept.elements { tick(one) }
+        for entry in kept.elements { tick(entry) }
     }
 
-    private func tick(_ one: Kept) {
-        step(one.keeper.shard) { keeper, effects in
-            keeper.tick(newestDelete: one.newestDelete, now: context.now, into: &effects)
+    private func tick(_ entry: Assignment) {
+        step(entry.worker.shard) { worker, effects in
+            worker.tick(newestDelete: entry.newestDelete, now: context.now, into: &effects)
         }
     }
 
@@ -87,20 +87,20 @@ final class AntiEntropyWorkers {
         kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(answer.strain))
         var answer = answer
         answer.number = asked.number
-        step(asked.shard) { keeper, effects in
-            keeper.receive(answer, now: context.now, into: &effects)
+        step(asked.shard) { worker, effects in
+            worker.receive(answer, now: context.now, into: &effects)
         }
     }
 
     // MARK: Who keeps what
 
-    func keeps(_ shard: ShardID) -> Bool { kept[shard] != nil }
+    func isAssigned(_ shard: ShardID) -> Bool { kept[shard] != nil }
 
     /// Another node looks after the shard.
     func didHear(of held: HeldRange, from peer: NodeID) {
-        if keeps(held.shard.id),
-            let rival = held.placement.owners.first(where: { home(of: $0, held) == peer }),
-            !held.placement.keeper(held.core.id, yieldsTo: rival, at: context.level)
+        if isAssigned(held.shard.id),
+            let rival = held.placement.owners.first(where: { nodeOf(of: $0, held) == peer }),
+            !held.placement.worker(held.core.id, yieldsTo: rival, at: context.level)
         {
             return
         }
@@ -109,9 +109,9 @@ final class AntiEntropyWorkers {
 
     func didLose(_ peer: NodeID) { lost.insert(peer) }
 
-    /// Keepers must know that it was away before it answers them again.
+    /// Workers must know that it was away before it answers them again.
     func didReach(_ peer: NodeID) {
-        if lost.contains(peer) { look() }
+        if lost.contains(peer) { review() }
     }
 
     private func isNeglected(_ held: HeldRange) -> Bool {
@@ -123,8 +123,8 @@ final class AntiEntropyWorkers {
             > held.placement.takeOverDelay(of: held.core.id, at: context.level)
     }
 
-    private func look() {
-        var looked: Set<ShardID> = []
+    private func review() {
+        var reviewed: Set<ShardID> = []
         hintBytes = 0
         for replica in replicas.owners where !replica.isFailed && replica.core.canPropose {
             guard let ranges = replica.store.ranges else { continue }
@@ -132,18 +132,18 @@ final class AntiEntropyWorkers {
                 if held.isSubstitute {
                     hintBytes += sizes.reports[held.shard.id]?.bytes ?? 0
                 }
-                let isKept =
+                let isMine =
                     isFirst(held)
                     || !held.isSubstitute && isNeglected(held)
-                if isKept {
-                    looked.insert(held.shard.id)
-                    keep(held, replica, ranges)
+                if isMine {
+                    reviewed.insert(held.shard.id)
+                    assign(held, replica, ranges)
                 }
-                note(held, ranges, isKept ? kept[held.shard.id]?.keeper : nil)
+                updateReport(held, ranges, isMine ? kept[held.shard.id]?.worker : nil)
             }
         }
-        for one in kept.elements where !looked.contains(one.keeper.shard) {
-            forget(one.keeper.shard)
+        for entry in kept.elements where !reviewed.contains(entry.worker.shard) {
+            forget(entry.worker.shard)
         }
         for known in reports.elements
         where replicas[owner: known.replica]?.store.ranges?[known.report.shard]?.isMember != true {
@@ -161,31 +161,31 @@ final class AntiEntropyWorkers {
         sent = sent.filter { $0.value.shard != shard }
     }
 
-    private func keep(
+    private func assign(
         _ held: HeldRange, _ replica: GroupReplica, _ ranges: RangeStore
     ) {
         let shard = held.shard.id
         if let known = kept[shard], known.replica != replica.id { forget(shard) }
         if kept[shard] == nil {
-            let keeper = AntiEntropyWorker(
+            let worker = AntiEntropyWorker(
                 of: held.shard.range, shard, terms: held.terms, placement: held.placement,
                 tuning: AntiEntropyWorker.Tuning(), now: context.now)
             kept.set(
-                Kept(replica: replica.id, keeper: keeper, scheduler: replica.disk.scheduler),
+                Assignment(replica: replica.id, worker: worker, scheduler: replica.disk.scheduler),
                 for: shard)
         }
         let away = held.placement.members.filter { member in
             guard member != replica.id else { return false }
-            return home(of: member, held).map { lost.contains($0) || !context.peers.isOpen($0) }
+            return nodeOf(of: member, held).map { lost.contains($0) || !context.peers.isOpen($0) }
                 ?? true
         }
-        kept.update(shard) { one in
-            one.keeper.place(held.placement)
-            one.keeper.resumesCopies = context.level >= .bulkTransfers
-            one.isPaused = held.placement.newcomer.map(replica.fills.isHeld) ?? false
-            one.keeper.miss(away, now: context.now)
-            one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes
-            one.newestDelete = ranges.newestDelete(in: shard)
+        kept.update(shard) { entry in
+            entry.worker.place(held.placement)
+            entry.worker.resumesCopies = context.level >= .bulkTransfers
+            entry.isPaused = held.placement.newcomer.map(replica.snapshots.isHeld) ?? false
+            entry.worker.miss(away, now: context.now)
+            entry.worker.pageBytes = IOGrant(rate: entry.scheduler.rate(of: .move)).chunkBytes
+            entry.newestDelete = ranges.newestDelete(in: shard)
         }
     }
 
@@ -194,12 +194,12 @@ final class AntiEntropyWorkers {
         _ body: (inout AntiEntropyWorker, inout [AntiEntropyWorker.Effect]) -> Void
     ) {
         var effects: [AntiEntropyWorker.Effect] = []
-        kept.update(shard) { one in
-            let mayCopy = !one.isPaused && (one.hasGrant || one.scheduler.isReady(.move))
-            one.keeper.restsUntil = mayCopy ? .origin : .distantFuture
-            body(&one.keeper, &effects)
+        kept.update(shard) { entry in
+            let mayCopy = !entry.isPaused && (entry.hasGrant || entry.scheduler.isReady(.move))
+            entry.worker.restsUntil = mayCopy ? .origin : .distantFuture
+            body(&entry.worker, &effects)
         }
-        if kept[shard]?.keeper.isResting == true { requestGrant(for: shard) }
+        if kept[shard]?.worker.isResting == true { requestGrant(for: shard) }
         for effect in effects {
             switch effect {
             case .send(var request):
@@ -208,7 +208,7 @@ final class AntiEntropyWorkers {
                 sent[lastNumber] = Sent(shard: shard, number: request.number, at: context.now)
                 request.number = lastNumber
                 let held = kept[shard].flatMap { replicas[owner: $0.replica]?.store.ranges?[shard] }
-                send(request, held.flatMap { home(of: request.replica, $0) })
+                send(request, held.flatMap { nodeOf(of: request.replica, $0) })
             case .delivered: context.metrics.hintsDelivered.increment()
             case .repaired: context.metrics.rangesRepaired.increment()
             case .filled, .compared: context.metrics.rangeRounds.increment()
@@ -220,9 +220,9 @@ final class AntiEntropyWorkers {
 
     private func charge(_ content: QuorumRequest.Content, to shard: ShardID) {
         guard let bytes = content.copiedBytes else { return }
-        kept.update(shard) { one in
-            one.hasGrant = false
-            one.scheduler.charge(.move, bytes: bytes)
+        kept.update(shard) { entry in
+            entry.hasGrant = false
+            entry.scheduler.charge(.move, bytes: bytes)
         }
     }
 
@@ -231,22 +231,23 @@ final class AntiEntropyWorkers {
         else { return }
         let request = waiting.scheduler.request(.move) { [unowned self] _ in
             kept.update(shard) { $0.hasGrant = true }
-            guard let one = kept[shard] else { return }
-            tick(one)
+            guard let entry = kept[shard] else { return }
+            tick(entry)
             // It may be waiting for an answer, which must not hold up the next in line.
-            one.scheduler.charge(.move, bytes: 0)
+            entry.scheduler.charge(.move, bytes: 0)
         }
         kept.update(shard) { $0.request = request }
     }
 
     // MARK: Reports
 
-    private func note(_ held: HeldRange, _ ranges: RangeStore, _ keeper: AntiEntropyWorker?) {
+    private func updateReport(_ held: HeldRange, _ ranges: RangeStore, _ worker: AntiEntropyWorker?)
+    {
         let shard = held.shard.id
         let report = RangeReport(
-            shard: shard, epoch: held.core.epoch, isFilled: keeper?.isFilled ?? false,
+            shard: shard, epoch: held.core.epoch, isFilled: worker?.isFilled ?? false,
             kept: held.isSubstitute ? UInt32(clamping: ranges.recordCount(of: shard)) : 0,
-            oldestDelete: ranges.oldestDelete(in: shard)?.time ?? 0, silent: keeper?.silent ?? [])
+            oldestDelete: ranges.oldestDelete(in: shard)?.time ?? 0, silent: worker?.silent ?? [])
         guard reports[shard]?.report != report || reports[shard]?.replica != held.core.id else {
             return
         }
@@ -268,13 +269,13 @@ final class AntiEntropyWorkers {
 
     /// No owner that stands before this node's is up, as far as it knows.
     private func isFirst(_ held: HeldRange) -> Bool {
-        held.placement.isKeeper(held.core.id, at: context.level) {
-            home(of: $0, held).map(context.peers.isOpen) ?? false
+        held.placement.runsAntiEntropy(held.core.id, at: context.level) {
+            nodeOf(of: $0, held).map(context.peers.isOpen) ?? false
         }
     }
 
     /// Where a replica of the shard is. Those of another group may have it too while it moves.
-    private func home(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
+    private func nodeOf(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
         func place(in group: Group) -> NodeID? {
             group.placements.first { $0.replica == replica }?.node
         }

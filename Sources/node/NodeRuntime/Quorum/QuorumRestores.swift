@@ -7,9 +7,9 @@ import QuorumCore
 import ShardCore
 
 /// Works on a shard for as long as the controller says so again and again. Owned by the loop.
-final class RangeRefills {
+final class QuorumRestores {
     private struct Work {
-        var refill: RangeRefill
+        var refill: QuorumRestore
         let shard: ShardID
         let replica: ReplicaID
         let records: ArchivedRecords
@@ -42,20 +42,20 @@ final class RangeRefills {
     var sendRequest: (QuorumRequest, NodeID?) -> Void = { _, _ in }
     private let context: NodeContext
     private let replicas: GroupReplicas
-    private let restores: ArchiveReads
+    private let archiveReads: ArchiveReads
     private var works = SortedRecords<ShardID, Work>()
     /// By number. For look-up only.
     private var sent: [UInt64: Sent] = [:]
-    private var lastNumber = RangeRefills.firstNumber
+    private var lastNumber = QuorumRestores.firstNumber
 
-    init(_ context: NodeContext, replicas: GroupReplicas, restores: ArchiveReads) {
+    init(_ context: NodeContext, replicas: GroupReplicas, archiveReads: ArchiveReads) {
         self.context = context
         self.replicas = replicas
-        self.restores = restores
+        self.archiveReads = archiveReads
     }
 
     /// `NodeCommand.Action.refill`.
-    func goOn(
+    func advance(
         with shard: ShardID, _ replica: ReplicaID, from records: ArchivedRecords,
         awaited: [ReplicaID]
     ) -> DatabaseError? {
@@ -63,7 +63,7 @@ final class RangeRefills {
             return DatabaseError(.unavailable, "replica \(replica) does not hold shard \(shard)")
         }
         var work = Work(
-            refill: RangeRefill(of: held.shard.range), shard: shard, replica: replica,
+            refill: QuorumRestore(of: held.shard.range), shard: shard, replica: replica,
             records: records, movedAt: context.now)
         if let known = works[shard], known.replica == replica { work = known }
         if let progress = held.core.refilled { work.refill.resume(after: progress) }
@@ -109,7 +109,7 @@ final class RangeRefills {
         stepAll()
     }
 
-    /// False: it is for a keeper.
+    /// False: it is for a worker.
     func receive(_ answer: QuorumAnswer) -> Bool {
         guard answer.number > Self.firstNumber else { return false }
         guard let asked = sent.removeValue(forKey: answer.number) else { return true }
@@ -154,7 +154,7 @@ final class RangeRefills {
         works.set(work, for: shard)
         guard let progress = work.refill.progress else { return context.reportSoon() }
         if let due { send(due.entries, after: progress, to: due.owners, held) }
-        guard work.refill.wanted != nil, work.damage.isEmpty, replica.disk.lackOfSpareRoom == nil,
+        guard work.refill.wanted != nil, work.damage.isEmpty, replica.disk.lackOfSpareSpace == nil,
             let owned = replica.store.state.shards[shard]
         else { return }
         let scheduler = replica.disk.scheduler
@@ -162,7 +162,7 @@ final class RangeRefills {
             return requestStep(of: work, from: scheduler)
         }
         let chunkBytes = IOGrant(rate: scheduler.rate(of: .move)).chunkBytes
-        restores.ask(
+        archiveReads.ask(
             work.records, for: owned, of: replica.group, from: progress.cursor,
             bytesMax: min(UInt32(chunkBytes), Self.pageBytesMax)
         ) { [weak self] in self?.didRead($0, of: shard) }
@@ -224,7 +224,7 @@ final class RangeRefills {
                     + lacking.map { "\($0)" }.joined(separator: ", ")
             } else {
                 report.problem =
-                    replica.disk.lackOfSpareRoom ?? restores.problem(of: work.shard)
+                    replica.disk.lackOfSpareSpace ?? archiveReads.problem(of: work.shard)
             }
             return report
         }

@@ -17,7 +17,7 @@ enum RangeRequester {
     case router(Waiter)
     case node(NodeID)
     /// This node's own (`AntiEntropyWorkers`).
-    case keeper
+    case local
 }
 
 /// Serves the requests to a node's replicas of quorum tables, and runs their anti-entropy and restores.
@@ -28,14 +28,14 @@ final class QuorumService {
         var compared: ComparedRange
     }
 
-    let keepers: AntiEntropyWorkers
-    let refills: RangeRefills
+    let antiEntropy: AntiEntropyWorkers
+    let restores: QuorumRestores
     private let context: NodeContext
     private let replicas: GroupReplicas
     private let sessions: RouterSessions
     private let controllers: ControllerLinks
     /// The requests that are in a log or on their way there, by the token of their waiter.
-    private var waiting: [UInt64: (asker: RangeRequester, number: UInt64)] = [:]
+    private var waiting: [UInt64: (requester: RangeRequester, number: UInt64)] = [:]
     private var lastToken: UInt64 = 0
     /// The comparisons that are being computed off the loop.
     private var counts: Set<Count> = []
@@ -44,58 +44,58 @@ final class QuorumService {
 
     init(
         _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
-        controllers: ControllerLinks, sizes: ShardSurvey, restores: ArchiveReads
+        controllers: ControllerLinks, sizes: SizeScanner, archiveReads: ArchiveReads
     ) {
         (self.context, self.replicas) = (context, replicas)
         (self.sessions, self.controllers) = (sessions, controllers)
-        keepers = AntiEntropyWorkers(context, replicas: replicas, sizes: sizes)
-        refills = RangeRefills(context, replicas: replicas, restores: restores)
-        keepers.send = { [unowned self] in send($0, to: $1) }
-        refills.sendRequest = keepers.send
+        antiEntropy = AntiEntropyWorkers(context, replicas: replicas, sizes: sizes)
+        restores = QuorumRestores(context, replicas: replicas, archiveReads: archiveReads)
+        antiEntropy.send = { [unowned self] in send($0, to: $1) }
+        restores.sendRequest = antiEntropy.send
     }
 
     // MARK: Requests
 
     /// What may change something goes through the replica's log, and is answered from there. The rest shows what is
     /// applied, and so durable.
-    func ask(_ request: QuorumRequest, for asker: RangeRequester) {
+    func receive(_ request: QuorumRequest, for requester: RangeRequester) {
         guard let replica = replicas[owner: request.replica], !replica.isFailed,
             replica.core.canPropose,
-            !context.refusesRequests, !isBusy(asker)
-        else { return answer(asker, request.number, .none, .key(.notTaken)) }
+            !context.refusesRequests, !isBusy(requester)
+        else { return answer(requester, request.number, .none, .key(.notTaken)) }
         let held = replica.store.ranges?[request.shard]
-        if case .node(let peer) = asker, let held {
-            keepers.didHear(of: held, from: peer)
+        if case .node(let peer) = requester, let held {
+            antiEntropy.didHear(of: held, from: peer)
         }
         let epoch = held?.core.epoch ?? Epoch.none
         guard epoch == request.epoch else {
-            return answer(asker, request.number, epoch, .key(.notTaken))
+            return answer(requester, request.number, epoch, .key(.notTaken))
         }
-        if case .router = asker, held?.isSubstitute == false { countLoad(request, in: replica) }
+        if case .router = requester, held?.isSubstitute == false { countLoad(request, in: replica) }
         do throws(DatabaseError) {
             guard request.content.mayChange else {
                 context.metrics.rangeReads.increment()
                 if let content = try replica.store.answer(request) {
-                    answer(asker, request.number, epoch, content)
+                    answer(requester, request.number, epoch, content)
                 } else {
-                    count(request, in: replica, for: asker)
+                    count(request, in: replica, for: requester)
                 }
                 return
             }
             context.metrics.rangeWrites.increment()
-            if request.content.carriesPage { context.times.noteDisturbance(at: context.now) }
+            if request.content.carriesPage { context.times.recordDisturbance(at: context.now) }
             if let refusal = lackOfRoom(for: request, in: replica) {
-                return answer(asker, request.number, epoch, .key(refusal))
+                return answer(requester, request.number, epoch, .key(refusal))
             }
             let step = RangeStep(
                 shard: request.shard, epoch: request.epoch, .request(request.content))
             lastToken += 1
-            waiting[lastToken] = (asker, request.number)
+            waiting[lastToken] = (requester, request.number)
             try propose(
                 step, in: replica, Waiter(slot: Waiter.rangeSlot, generation: 0, token: lastToken))
         } catch {
             if error.fault != nil { replica.disk.report(error) }
-            answer(asker, request.number, epoch, .key(.notTaken))
+            answer(requester, request.number, epoch, .key(.notTaken))
         }
     }
 
@@ -104,7 +104,8 @@ final class QuorumService {
         guard request.content.needsRoom else { return nil }
         if replica.store.ranges?[request.shard]?.isSubstitute == true {
             let isFull =
-                replica.disk.lackOfRoom != nil || keepers.hintBytes >= context.settings.hintsBytes
+                replica.disk.lackOfRoom != nil
+                || antiEntropy.hintBytes >= context.settings.hintsBytes
             return isFull ? .notTaken : nil
         }
         if case .key(_, .store(_, isNew: false)) = request.content, !replica.disk.isSpent {
@@ -125,7 +126,8 @@ final class QuorumService {
         }
         switch request.content {
         case .key(let key, .ask(withValues: true)): count(key, isWrite: false, bytes: 0)
-        case .key(let key, .store(let record, isNew: true)) where keepers.keeps(request.shard):
+        case .key(let key, .store(let record, isNew: true))
+        where antiEntropy.isAssigned(request.shard):
             count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
         case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
         case .page: replica.countList([owned], from: [], .noOne)
@@ -149,14 +151,14 @@ final class QuorumService {
     }
 
     /// A router that does not take its answers gets no more.
-    private func isBusy(_ asker: RangeRequester) -> Bool {
-        guard case .router(let waiter) = asker else { return false }
+    private func isBusy(_ requester: RangeRequester) -> Bool {
+        guard case .router(let waiter) = requester else { return false }
         return sessions[waiter]?.isBusy(for: .max) ?? true
     }
 
     /// Sums that are finer than those that are kept.
     private func count(
-        _ request: QuorumRequest, in replica: GroupReplica, for asker: RangeRequester
+        _ request: QuorumRequest, in replica: GroupReplica, for requester: RangeRequester
     ) {
         guard case .compare(let compared) = request.content,
             let held = replica.store.ranges?[request.shard]
@@ -167,7 +169,7 @@ final class QuorumService {
         guard counts.insert(question).inserted else { return }
         count(compared, of: held, in: replica) { [unowned self] parts in
             counts.remove(question)
-            if let parts { answer(asker, request.number, request.epoch, .parts(parts)) }
+            if let parts { answer(requester, request.number, request.epoch, .parts(parts)) }
         }
     }
 
@@ -180,7 +182,7 @@ final class QuorumService {
         let conflicts = held.terms.conflicts
         do throws(DatabaseError) {
             let view = try replica.store.engine.snapshot()
-            context.jobs.fetch(on: replica.disk.surveyor) {
+            context.jobs.fetch(on: replica.disk.scanner) {
                 defer { view.release() }
                 return Self.parts(of: compared, in: view, stored, conflicts)
             } then: { parts in
@@ -244,33 +246,34 @@ final class QuorumService {
 
     /// `payload`: a `QuorumAnswer` whose number is not filled in.
     func answerRange(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
-        guard let (asker, number) = removeWaiting(waiter) else { return }
+        guard let (requester, number) = removeWaiting(waiter) else { return }
         var reader = ByteReader(payload)
         guard let made = try? QuorumAnswer(from: &reader) else { return }
-        answer(asker, number, made.epoch, made.content)
+        answer(requester, number, made.epoch, made.content)
     }
 
     /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
     func answerRange(_ waiter: Waiter, error: DatabaseError) {
-        guard let (asker, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
+        guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
         }
-        answer(asker, number, .none, .key(.notTaken))
+        answer(requester, number, .none, .key(.notTaken))
     }
 
     private func answer(
-        _ asker: RangeRequester, _ number: UInt64, _ epoch: Epoch, _ content: QuorumAnswer.Content
+        _ requester: RangeRequester, _ number: UInt64, _ epoch: Epoch,
+        _ content: QuorumAnswer.Content
     ) {
         let answer = QuorumAnswer(
             number: number, epoch: epoch, strain: UInt8(clamping: context.times.strain),
             content: content)
-        switch asker {
+        switch requester {
         case .router(let waiter):
-            context.times.noteRange(cameAt: waiter.received)
+            context.times.recordRange(cameAt: waiter.received)
             sessions.session(of: waiter)?.respond(as: .quorumAnswers) { answer.encode(into: &$0) }
         case .node(let node):
             context.peers.send(.quorumAnswers, to: node) { answer.encode(into: &$0) }
-        case .keeper:
+        case .local:
             // Who asks is still at it.
             if ownAnswers.isEmpty {
                 context.loop.schedule(after: .zero) { [unowned self] in takeOwnAnswers() }
@@ -279,7 +282,7 @@ final class QuorumService {
         }
     }
 
-    private func removeWaiting(_ waiter: Waiter) -> (asker: RangeRequester, number: UInt64)? {
+    private func removeWaiting(_ waiter: Waiter) -> (requester: RangeRequester, number: UInt64)? {
         waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
     }
 
@@ -291,17 +294,17 @@ final class QuorumService {
 
     /// To what this node has asked.
     func receive(_ answer: QuorumAnswer) {
-        if !refills.receive(answer) { keepers.receive(answer) }
+        if !restores.receive(answer) { antiEntropy.receive(answer) }
     }
 
-    /// Asks one of the replicas, here or elsewhere, for a keeper.
-    private func send(_ request: QuorumRequest, to home: NodeID?) {
+    /// Asks one of the replicas, here or elsewhere, for a worker.
+    private func send(_ request: QuorumRequest, to node: NodeID?) {
         if replicas[owner: request.replica] != nil {
-            ask(request, for: .keeper)
-        } else if let home, context.peers.isOpen(home) {
-            context.peers.send(.quorumRequests, to: home) { request.encode(into: &$0) }
+            receive(request, for: .local)
+        } else if let node, context.peers.isOpen(node) {
+            context.peers.send(.quorumRequests, to: node) { request.encode(into: &$0) }
         } else {
-            answer(.keeper, request.number, .none, .key(.notTaken))
+            answer(.local, request.number, .none, .key(.notTaken))
         }
     }
 
@@ -321,7 +324,7 @@ final class QuorumService {
             }
             countNewPart(of: replica)
         }
-        keepers.tick()
+        antiEntropy.tick()
     }
 
     private func countNewPart(of replica: GroupReplica) {

@@ -62,7 +62,7 @@ extension ReplicaStore {
         if held.isMember, known?.isMember != true {
             _ = try changes.contents.state.apply(.createShard(owned), sequencer: sequencer)
             changes.changedState = true
-            if changes.notesChanges { note(.createShard(owned), sequencer, nil) }
+            if changes.recordsChanges { recordEvent(.createShard(owned), sequencer, nil) }
             // Clear the records from an earlier stay of the shard.
             if known != nil { clear(range(of: owned)) }
         } else if !held.isMember, known?.isMember == true {
@@ -71,11 +71,11 @@ extension ReplicaStore {
             let effect = try changes.contents.state.apply(
                 .dropShard(owned.shard), sequencer: sequencer)
             changes.changedState = true
-            if changes.notesChanges { note(.dropShard(owned.shard), sequencer, before) }
+            if changes.recordsChanges { recordEvent(.dropShard(owned.shard), sequencer, before) }
             if let removed = effect.garbage { changes.contents.garbage.append(range(of: removed)) }
         }
         ranges.set(held)
-        guard changes.notesChanges, held.isMember else { return }
+        guard changes.recordsChanges, held.isMember else { return }
         changes.events.append(
             RangeEvent(
                 index: changes.contents.state.applied.index.next(), sequencer: sequencer,
@@ -114,8 +114,8 @@ extension ReplicaStore {
             if held.core != before { ranges.set(held) }
             if held.core.agreed != before.agreed {
                 ranges.didAgree(step.shard)
-                if changes.notesChanges {
-                    changes.notedFloors.append(held.floorChange(at: sequencer))
+                if changes.recordsChanges {
+                    changes.recordedFloors.append(held.floorChange(at: sequencer))
                 }
             }
             return floors.map { .floors($0) } ?? .key(.notTaken)

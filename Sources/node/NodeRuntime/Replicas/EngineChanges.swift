@@ -34,7 +34,7 @@ final class EngineChanges {
     }
 
     /// A record that was written or deleted for a client.
-    struct NotedChange {
+    struct RecordedChange {
         /// In `batch`.
         var place: Int
         var sequencer: Sequencer
@@ -73,11 +73,11 @@ final class EngineChanges {
     @exclusivity(unchecked) var asksForDigest = false
 
     /// There is a backup of the data: it gets to know what changes.
-    @exclusivity(unchecked) var notesChanges = false
+    @exclusivity(unchecked) var recordsChanges = false
     /// In order. What is copied here from elsewhere is none.
-    private(set) var noted: [NotedChange] = []
+    private(set) var noted: [RecordedChange] = []
     /// The floors of quorum shards, in order, where changes are noted.
-    var notedFloors: [RecordChange] = []
+    var recordedFloors: [RecordChange] = []
     /// What changes are noted with where records have other sequencers than the log: without a
     /// leader, and when an inline hash is converted.
     var stepSequencer: Sequencer?
@@ -108,10 +108,10 @@ final class EngineChanges {
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)
-        (notesChanges, allowsHandovers, exchange) = (false, false, nil)
+        (recordsChanges, allowsHandovers, exchange) = (false, false, nil)
         marks.removeAll()
         noted.removeAll(keepingCapacity: true)
-        notedFloors.removeAll()
+        recordedFloors.removeAll()
         stepSequencer = nil
         events.removeAll()
         mark = .zero
@@ -141,15 +141,15 @@ final class EngineChanges {
 
     /// Does what `body` does to records that are copied here: they are changes where they were written.
     func importing(_ body: () -> Void) {
-        let notesBefore = notesChanges
-        notesChanges = false
+        let notesBefore = recordsChanges
+        recordsChanges = false
         body()
-        notesChanges = notesBefore
+        recordsChanges = notesBefore
     }
 
-    private func note(_ sequencer: Sequencer, at place: Int) {
-        guard notesChanges else { return }
-        noted.append(NotedChange(place: place, sequencer: stepSequencer ?? sequencer))
+    private func recordChange(_ sequencer: Sequencer, at place: Int) {
+        guard recordsChanges else { return }
+        noted.append(RecordedChange(place: place, sequencer: stepSequencer ?? sequencer))
     }
 
     // MARK: Records
@@ -170,7 +170,7 @@ final class EngineChanges {
             batch.put(key: key, header: head, value: value)
         }
         touched.record(key, hash: hash, .put(at: place))
-        note(sequencer, at: place)
+        recordChange(sequencer, at: place)
     }
 
     /// The same for a value that may have a deadline.
@@ -186,7 +186,7 @@ final class EngineChanges {
         head.write(into: &header)
         header.bytes.withUnsafeBytes { batch.put(key: key, header: $0, value: value.content) }
         touched.record(key, hash: hash, .put(at: place))
-        note(sequencer, at: place)
+        recordChange(sequencer, at: place)
     }
 
     func put(
@@ -199,7 +199,7 @@ final class EngineChanges {
     }
 
     func remove(_ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer) {
-        note(sequencer, at: batch.byteCount)
+        recordChange(sequencer, at: batch.byteCount)
         batch.delete(key: key)
         touched.record(key, hash: hash, .deleted)
     }

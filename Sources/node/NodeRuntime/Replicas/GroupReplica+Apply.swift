@@ -55,7 +55,7 @@ extension GroupReplica {
     {
         let changes = store.changes
         store.begin()
-        changes.notesChanges = node.backup.capture != nil || node.observer != nil
+        changes.recordsChanges = node.backup.capture != nil || node.observer != nil
         changes.allowsHandovers = node.allowsHandovers
         let before = store.state.applied
         var count = 0
@@ -120,7 +120,7 @@ extension GroupReplica {
         keepSlow(changes.outcomes, applying: began, applied: ended)
         mark = max(mark, changes.mark)
         node.observer?.didApply(backlog.entries[..<count], at: self)
-        node.backup.capture?.take(backlog.entries[..<count], of: self, behind: before)
+        node.backup.capture?.record(backlog.entries[..<count], of: self, behind: before)
         backlog.didApply(count)
         clock.observe(store.state.floor)
         for number in changes.settled { settledWrites.record(number) }
@@ -128,7 +128,7 @@ extension GroupReplica {
         let commands = changes.commands
         let (changedState, movedCursor) = (changes.changedState, changes.movedCursor)
         for outcome in changes.outcomes { answer(outcome) }
-        for command in commands { note(command) }
+        for command in commands { didApply(command) }
         if changedState, !store.garbage.isEmpty { node.maintenance.garbage.add(self) }
         step(.applied(store.state.applied.index))
         pushedSnapshots?.dropIfUnneeded()
@@ -151,7 +151,7 @@ extension GroupReplica {
     }
 
     /// What is known of shards besides their records follows what a command did to them.
-    private func note(_ applied: EngineChanges.Applied) {
+    private func didApply(_ applied: EngineChanges.Applied) {
         if applied.changedCount, case .shard(let command) = applied.command {
             switch command {
             case .split(let shard, _, let key, let right):

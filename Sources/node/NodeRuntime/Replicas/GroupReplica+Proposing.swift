@@ -61,15 +61,15 @@ extension GroupReplica {
         var payloads: [Bytes] = []
         var writes = 0
         let now = context.now
-        for place in requests.unlogged.indices {
-            let count = UInt32(requests.unlogged[place].count)
-            if let oldest = requests.unlogged[place].waiters.first, oldest.slot >= 0 {
+        for index in requests.unlogged.indices {
+            let count = UInt32(requests.unlogged[index].count)
+            if let oldest = requests.unlogged[index].waiters.first, oldest.slot >= 0 {
                 context.metrics.proposeWait.observe(oldest.age(at: now))
             }
             // An empty one is a mark, which has a sequencer too.
             let base = clock.issue(max(1, count), wallClock: wallClock)
             invariant(base > store.state.floor, "new sequencers are above all applied ones")
-            payloads.append(requests.takePayload(of: place, base: base))
+            payloads.append(requests.takePayload(of: index, base: base))
             context.metrics.proposedOperations.increment(by: UInt64(count))
             writes += Int(count)
         }

@@ -117,7 +117,7 @@ extension GroupReplica {
         if operation.flags.contains(.watches), found.isMissing {
             return node.responder.answer(waiter, flags: [], sequencer: absenceToken(for: operation))
         }
-        found.tell(operation) {
+        found.respond(operation) {
             node.responder.answer(waiter, flags: $0, sequencer: $1, payload: $2)
         }
     }

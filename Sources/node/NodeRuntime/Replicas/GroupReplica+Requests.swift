@@ -15,7 +15,7 @@ extension GroupReplica {
     /// Checks what can be checked now, so that a stale request costs no log entry; applying checks
     /// again, since the group's state may change in between. False: enough answers wait, for the router's
     /// connection or for a majority, and the operation has to come again.
-    func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+    func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isLed else {
             node.responder.answer(
                 waiter,
@@ -48,7 +48,7 @@ extension GroupReplica {
             if let owned = store.state.shards[operation.shard] {
                 node.costs.addToBatch(costRequest(owned, waiter), bytes: operation.value.count)
             }
-            do throws(DatabaseError) { try programs.take(operation, waiter) } catch {
+            do throws(DatabaseError) { try programs.admit(operation, waiter) } catch {
                 refuse(waiter, error)
             }
         }

@@ -35,7 +35,7 @@ extension GroupReplica {
         guard let program = transaction.program else {
             return try log(operation, transaction, waiter, lookingUntil: end)
         }
-        try programs.take(program, waiter, within: EnclosingTransaction(operation))
+        try programs.admit(program, waiter, within: EnclosingTransaction(operation))
         return true
     }
 
@@ -70,7 +70,7 @@ extension GroupReplica {
         in transaction: Transaction, _ operation: ClientOperation
     ) throws(DatabaseError) -> Bytes {
         var watched = transaction.watched
-        for (place, one) in transaction.watched.enumerated()
+        for (index, one) in transaction.watched.enumerated()
         where AbsenceWatches.isToken(one.sequencer) {
             let owned = try store.locate(one.shard, one.epoch, one.key)
             let key = stableHash(store.key.bytes)
@@ -78,7 +78,7 @@ extension GroupReplica {
                 // The entry of a write that was withdrawn may never come.
                 $0 > store.state.applied.index && requests.isWritten(key)
             }
-            if isValid { watched[place].sequencer = .zero }
+            if isValid { watched[index].sequencer = .zero }
         }
         var writer = ByteWriter(reserving: operation.bytes.count)
         writer.writeRaw(

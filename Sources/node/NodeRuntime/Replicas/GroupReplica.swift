@@ -82,16 +82,16 @@ final class GroupReplica: HostedReplica {
         self,
         ImportServices(
             context: context, replicas: node.replicas, transfers: node.transfers,
-            restores: node.restores, snapshots: fills, progress: importProgress,
+            archiveReads: node.archiveReads, snapshots: snapshots, progress: importProgress,
             importsOnDisk: { [unowned self] in sameDisk.reduce(0) { $0 + $1.shardTransfers.count } }
         ))
     private(set) lazy var programs = ProgramQueue(self)
-    private(set) lazy var fills: ReplicaFills = ReplicaFills(
+    private(set) lazy var snapshots: SnapshotTransfers = SnapshotTransfers(
         self, context, transfers: node.transfers, sizes: node.maintenance.sizes,
         otherClaims: { [unowned self] in
-            sameDisk.filter { $0 !== self }.map(\.fills.space.claimedBytes)
+            sameDisk.filter { $0 !== self }.map(\.snapshots.space.claimedBytes)
         })
-    private(set) lazy var handovers: Handovers = Handovers(self, context, snapshots: fills) {
+    private(set) lazy var handovers: Handovers = Handovers(self, context, snapshots: snapshots) {
         [replicas = node.replicas] in replicas[$0]?.handovers
     }
     /// Requests of routers that were taken in here, ever since this object began.
@@ -253,7 +253,7 @@ final class GroupReplica: HostedReplica {
 
     func receive(_ message: Message, from: ReplicaID, node sender: NodeID) {
         guard isPlausible(message.term), isHeard(from, at: sender) else { return }
-        if isInstallingSnapshot, fills.space.isDroppingRecords { return }
+        if isInstallingSnapshot, snapshots.space.isDroppingRecords { return }
         if isFailed, case .heartbeat(_, let commit, _, _, _, _) = message {
             committedElsewhere = max(committedElsewhere, commit)
         }
@@ -270,7 +270,7 @@ final class GroupReplica: HostedReplica {
     private func admit(_ message: Message, from leader: ReplicaID) -> Message? {
         guard case .append(let term, _, _, _) = message else { return message }
         // An accepted append would make the leader end the snapshot.
-        if needsResync, fills.orderedIn == term { return nil }
+        if needsResync, snapshots.orderedIn == term { return nil }
         return shardTransfers.admit(message, from: leader, term: core.term, last: core.lastPosition)
     }
 
@@ -336,7 +336,7 @@ final class GroupReplica: HostedReplica {
         abandonCopies()
         pushedSnapshots?.end()
         wake()
-        fills.end()
+        snapshots.end()
     }
 
     /// Its group is another one now. Nothing waits for the end of its log, which may go when the disk's grows long:
@@ -351,11 +351,11 @@ final class GroupReplica: HostedReplica {
     }
 
     /// Nil once the replica has ended.
-    func party(_ kind: TransferKind) -> (any TransferParty)? {
+    func endpoint(_ kind: TransferKind) -> (any TransferEndpoint)? {
         guard !isFailed else { return nil }
         switch kind {
         case .shard: return shardTransfers
-        case .replica: return fills
+        case .replica: return snapshots
         }
     }
 

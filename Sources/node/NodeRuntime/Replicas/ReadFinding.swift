@@ -51,7 +51,7 @@ struct ReadAnswer {
 
     /// Lends what the response to `operation` says.
     @inline(__always)
-    func tell(
+    func respond(
         _ operation: ClientOperation,
         to respond: (ResponseFlags, Sequencer, UnsafeRawBufferPointer) -> Void
     ) {

@@ -40,7 +40,7 @@ extension ReplicaLifecycle {
                     LogField("had", owed.index),
                 ])
             do throws(DatabaseError) {
-                try replica.store.noteOwed(owed)
+                try replica.store.recordOwed(owed)
                 replica.disk.checkpoint(replica.store.engine) {}
             } catch {
                 replica.disk.report(error)
@@ -52,7 +52,7 @@ extension ReplicaLifecycle {
         on disk: Disk, _ found: inout [(replica: any HostedReplica, source: SpanSource)]
     ) throws(DatabaseError) {
         var stores: [(group: GroupID, replica: ReplicaID, store: StoreID, kind: EngineKind)] = []
-        var fills: [StoreID: (store: StoreID, progress: FillProgress)] = [:]
+        var snapshots: [StoreID: (store: StoreID, progress: SnapshotPullProgress)] = [:]
         for kind in EngineKind.allCases {
             let catalog = StoreCatalog(engine: disk.engine(kind))
             guard let entries = try catalog.replicas() else {
@@ -62,11 +62,11 @@ extension ReplicaLifecycle {
             for entry in entries {
                 disk.reserveStores(through: entry.store)
                 stores.append((entry.group, entry.replica, entry.store, kind))
-                let file = FillProgressFile(
+                let file = SnapshotProgressFile(
                     entry.group, entry.replica, disk: disk.path, engine: kind)
-                fills[entry.store] = try file.recover(besides: entry.store)
+                snapshots[entry.store] = try file.recover(besides: entry.store)
             }
-            let filled = entries.compactMap { fills[$0.store]?.store }
+            let filled = entries.compactMap { snapshots[$0.store]?.store }
             for store in filled { disk.reserveStores(through: store) }
             try clearStores(of: catalog, on: disk, but: entries.map(\.store) + filled)
         }
@@ -82,11 +82,11 @@ extension ReplicaLifecycle {
             }
             guard !wasRemoved(recovered.group, recovered.replica) else {
                 // While this disk was away: another one has the tombstone.
-                let held = [entry.store, fills[entry.store]?.store].compactMap { $0 }
+                let held = [entry.store, snapshots[entry.store]?.store].compactMap { $0 }
                 let rest = RemovedReplica(
                     disk: disk, engineKind: entry.kind, group: recovered.group,
                     replica: recovered.replica, garbage: held.map { StorageLayout.range($0) })
-                try rest.strikeOut()
+                try rest.writeTombstone()
                 try rest.engine.checkpoint()
                 disk.log.stageRemoval(group: recovered.group)
                 garbage.add(rest)
@@ -95,7 +95,7 @@ extension ReplicaLifecycle {
             let replica = try recover(recovered, on: disk, store: entry.store, kind: entry.kind)
             replicas.add(replica)
             replica.didRegister()
-            replica.fills.recover(fills[entry.store])
+            replica.snapshots.recover(snapshots[entry.store])
             if backup.capture != nil {
                 found.append((replica, SpanSource(recovered, replica.store)))
             }
@@ -117,7 +117,7 @@ extension ReplicaLifecycle {
         let rest = RemovedReplica(
             disk: disk, engineKind: .lsm, group: recovered.group, replica: recovered.replica,
             garbage: [])
-        try rest.strikeOut()
+        try rest.writeTombstone()
         try rest.engine.checkpoint()
     }
 
@@ -162,7 +162,7 @@ extension ReplicaLifecycle {
         let restart = Restart(of: restored, snapshot: snapshot ?? applied)
         if snapshot == nil {
             // There may have been one. From now on it is known.
-            try store.noteSnapshot(at: restart == .snapshotTaken ? applied : LogPosition())
+            try store.recordSnapshot(at: restart == .snapshotTaken ? applied : LogPosition())
         }
         switch restart {
         case .whole, .snapshotTaken: break
@@ -178,7 +178,7 @@ extension ReplicaLifecycle {
                 ])
             restored.oweLog()
             if let owed = restored.owed {
-                try store.noteOwed(owed)
+                try store.recordOwed(owed)
                 try store.engine.checkpoint()
             }
         case .logBehind where isAlone && store.ranges == nil:

@@ -17,7 +17,7 @@ final class ReplicaLifecycle {
     let replicas: GroupReplicas
     let disks: [Disk]
     let changes: EngineChanges
-    let garbage: GarbageCollection
+    let garbage: GarbageCollector
     let backup: BackupAgent
     private let controllers: ControllerLinks
     private let observer: (any NodeObserver)?
@@ -28,7 +28,7 @@ final class ReplicaLifecycle {
 
     init(
         _ context: NodeContext, replicas: GroupReplicas, disks: [Disk], changes: EngineChanges,
-        garbage: GarbageCollection, backup: BackupAgent, controllers: ControllerLinks,
+        garbage: GarbageCollector, backup: BackupAgent, controllers: ControllerLinks,
         observer: (any NodeObserver)?,
         makeReplica: @escaping (Disk, ReplicaStore, RestoredState) -> GroupReplica
     ) {
@@ -67,7 +67,7 @@ final class ReplicaLifecycle {
         if let present = replicas[group.id] {
             guard present.id == id || !present.isFailed else {
                 // The new one takes its place; the controller repeats.
-                return giveWay(present)
+                return removeStopped(present)
             }
             controllers.finish(
                 waiter,
@@ -140,7 +140,7 @@ final class ReplicaLifecycle {
         guard !creating.contains(group) else { return }
         guard let replica = replicas[group], replica.id == id else {
             // Never created, or removed before: that stays so.
-            bury(group, id, waiter)
+            writeTombstones(group, id, waiter)
             return
         }
         guard replica.disk.failure == nil else {
@@ -171,14 +171,14 @@ final class ReplicaLifecycle {
         observer?.willRemove(replica)
         let store = replica.store
         var ranges = [StorageLayout.range(store.id)] + store.garbage
-        for case let received? in [replica.pushedSnapshots?.store, replica.fills.store] {
+        for case let received? in [replica.pushedSnapshots?.store, replica.snapshots.store] {
             ranges.append(StorageLayout.range(received))
         }
         let rest = RemovedReplica(
             disk: replica.disk, engineKind: store.engineKind, group: group, replica: id,
             garbage: ranges)
         do throws(DatabaseError) {
-            try rest.strikeOut()
+            try rest.writeTombstone()
         } catch {
             // The controller repeats.
             return replica.disk.report(error)
@@ -187,12 +187,12 @@ final class ReplicaLifecycle {
         replicas.remove(replica)
         backup.didRemove(replica)
         replica.end(DatabaseError(.unavailable, "this replica of group \(group) was replaced"))
-        replica.disk.makeRoomForDeletion()
+        replica.disk.releaseReserves()
         replica.disk.checkpoint(store.engine) { [unowned self] in
             replica.disk.log.stageRemoval(group: group)
             if !replica.isLed { RollbackGuard.didRemove(replica) }
             creating.removeAll { $0 == group }
-            replica.fills.didRemoveReplica()
+            replica.snapshots.didRemoveReplica()
             garbage.add(rest)
             context.log.notice(
                 "replica removed",
@@ -221,7 +221,7 @@ final class ReplicaLifecycle {
     }
 
     /// A replica that stopped makes room for its successor on this node.
-    private func giveWay(_ replica: GroupReplica) {
+    private func removeStopped(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
             return remove(
                 replica.group, replica.id, because: "the replica is being recreated", .noOne)
@@ -229,12 +229,12 @@ final class ReplicaLifecycle {
         // Should its disk come back after a restart.
         replicas.remove(replica)
         backup.didRemove(replica)
-        bury(replica.group, replica.id, .noOne)
+        writeTombstones(replica.group, replica.id, .noOne)
     }
 
     /// Puts tombstones for a replica that is not here, so that a late command does not create it. On every
     /// disk: any of them may be away when the one that the replica is on comes back.
-    private func bury(_ group: GroupID, _ id: ReplicaID, _ waiter: Waiter) {
+    private func writeTombstones(_ group: GroupID, _ id: ReplicaID, _ waiter: Waiter) {
         let healthy = disks.filter { $0.failure == nil }
         guard !healthy.isEmpty else {
             return controllers.finish(
@@ -247,7 +247,7 @@ final class ReplicaLifecycle {
             let rest = RemovedReplica(
                 disk: disk, engineKind: .lsm, group: group, replica: id, garbage: [])
             do throws(DatabaseError) {
-                try rest.strikeOut()
+                try rest.writeTombstone()
             } catch {
                 // The controller repeats.
                 disk.report(error)

@@ -267,7 +267,7 @@ extension ReplicaStore {
                 changes.put($0, hash: stableHash($0), sequencer, claim.value)
             }
         }
-        guard changes.notesChanges else { return }
+        guard changes.recordsChanges else { return }
         changes.events.append(
             RangeEvent(
                 index: changes.contents.state.applied.index.next(), sequencer: sequencer,
@@ -308,7 +308,7 @@ extension ReplicaStore {
             changes.contents.importHints.didChange(command.shardID, from: before, to: after)
             updateFrozenMark(from: before, to: after)
             if effect.verified != nil { changes.asksForDigest = true }
-            if changes.notesChanges { note(command, sequencer, before) }
+            if changes.recordsChanges { recordEvent(command, sequencer, before) }
             changes.commands.append(
                 EngineChanges.Applied(
                     command: command, effect: effect,
@@ -320,7 +320,7 @@ extension ReplicaStore {
     }
 
     /// For a backup: what became of the keys of the shard, which was `before`.
-    func note(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
+    func recordEvent(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
         let state = changes.contents.state
         let event = RangeEvent(
             command, before: before, after: state.shards[command.shardID],

@@ -53,8 +53,8 @@ extension ReplicaStore {
         try position(StorageLayout.snapshotKey(id))
     }
 
-    func noteSnapshot(at position: LogPosition) throws(DatabaseError) {
-        try note(position, at: StorageLayout.snapshotKey(id))
+    func recordSnapshot(at position: LogPosition) throws(DatabaseError) {
+        try store(position, at: StorageLayout.snapshotKey(id))
     }
 
     /// `RestoredState.owed`.
@@ -62,8 +62,8 @@ extension ReplicaStore {
         try position(StorageLayout.owedKey(group, replica))
     }
 
-    func noteOwed(_ position: LogPosition) throws(DatabaseError) {
-        try note(position, at: StorageLayout.owedKey(group, replica))
+    func recordOwed(_ position: LogPosition) throws(DatabaseError) {
+        try store(position, at: StorageLayout.owedKey(group, replica))
     }
 
     private func position(_ key: Bytes) throws(DatabaseError) -> LogPosition? {
@@ -71,7 +71,7 @@ extension ReplicaStore {
         return try StorageLayout.decodePosition(bytes)
     }
 
-    private func note(_ position: LogPosition, at key: Bytes) throws(DatabaseError) {
+    private func store(_ position: LogPosition, at key: Bytes) throws(DatabaseError) {
         var batch = EngineBatch()
         batch.put(key, StorageLayout.encode(position))
         try engine.apply(batch)

@@ -152,7 +152,7 @@ final class ReplicaStore {
             try engine.apply(changes.batch)
         }
         ranges?.didCommit()
-        sizes.note(changes)
+        sizes.record(changes)
         readers.didCommit(changes)
         contents = next
         guard changes.changedState else { return }

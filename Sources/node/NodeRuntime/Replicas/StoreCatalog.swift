@@ -99,7 +99,7 @@ final class RemovedReplica {
     }
 
     /// Puts the tombstone in the place of the catalog's entry.
-    func strikeOut() throws(DatabaseError) {
+    func writeTombstone() throws(DatabaseError) {
         var batch = EngineBatch()
         batch.delete(StorageLayout.catalogKey(group, replica))
         batch.delete(StorageLayout.owedKey(group, replica))

@@ -1,4 +1,4 @@
-// How a snapshot starts, ends and is installed, whether it is pulled (`ReplicaFills`) or pushed (`PushedSnapshots`).
+// How a snapshot starts, ends and is installed, whether it is pulled (`SnapshotTransfers`) or pushed (`PushedSnapshots`).
 
 import KVBase
 import Metrics
@@ -35,7 +35,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
     func startSnapshot(to target: ReplicaID) {
         guard pushedSnapshots?.progressBytes(of: target) == nil else { return }
         if context.level >= .bulkTransfers {
-            fills.start(for: target)
+            snapshots.start(for: target)
         } else {
             makePushedSnapshots().start(to: target)
         }
@@ -117,7 +117,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
     ) throws(DatabaseError) {
         // It may have been elected meanwhile: what it sends is of the store that goes.
         pushedSnapshots?.willSwitchStore()
-        fills.willSwitchStore()
+        snapshots.willSwitchStore()
         shardTransfers.reset()
         try store.install(contents, keeping: try handovers.frozenShard(alsoIn: contents.state))
         handovers.stopWaiting()

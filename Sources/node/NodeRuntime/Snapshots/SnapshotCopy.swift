@@ -1,4 +1,4 @@
-// Carries out a `FillPlan`: pulls records and ingests them into a new store.
+// Carries out a `SnapshotPlan`: pulls records and ingests them into a new store.
 
 import KVBase
 import Metrics
@@ -8,7 +8,7 @@ import ShardCore
 import StorageAPI
 import SystemdSupport
 
-final class FillCopy {
+final class SnapshotCopy {
     enum Outcome {
         case complete(StoreContents)
         case failed(reason: String)
@@ -23,15 +23,15 @@ final class FillCopy {
         var sources: [NodeID]
         /// It is slow, or is being replaced.
         var avoidsLeader: Bool
-        /// Fills on this disk share the memory for slices.
-        var fillCount: Int
+        /// Snapshot transfers on this disk share the memory for slices.
+        var snapshotCount: Int
     }
 
     private static let changesBytesMax = 8 << 20
 
     let store: StoreID
-    let file: FillProgressFile
-    private(set) var plan: FillPlan<RecordBlock>
+    let file: SnapshotProgressFile
+    private(set) var plan: SnapshotPlan<RecordBlock>
     private let context: NodeContext
     private let transfers: Transfers
     /// The store that the replica uses until this one is installed.
@@ -42,7 +42,7 @@ final class FillCopy {
     private let didEnd: (Outcome) -> Void
     /// What was missing when this process took the copy up.
     private let resumedWithout: KeyRangeSet
-    private var sources = FillSources()
+    private var sources = SnapshotSources()
     private var request: IORequest?
     private var pull: TransferTask?
     private var step: TransferTask?
@@ -53,7 +53,7 @@ final class FillCopy {
 
     init(
         replacing current: ReplicaStore, on disk: Disk, into store: StoreID,
-        from progress: FillProgress, _ context: NodeContext, transfers: Transfers,
+        from progress: SnapshotPullProgress, _ context: NodeContext, transfers: Transfers,
         allowance: @escaping () -> Allowance?, didEnd: @escaping (Outcome) -> Void
     ) {
         (self.current, self.disk, self.context, self.transfers) = (
@@ -63,9 +63,9 @@ final class FillCopy {
         self.allowance = allowance
         self.didEnd = didEnd
         resumedWithout = progress.missing
-        file = FillProgressFile(
+        file = SnapshotProgressFile(
             current.group, current.replica, disk: disk.path, engine: current.engineKind)
-        plan = FillPlan(resuming: progress, now: context.now)
+        plan = SnapshotPlan(resuming: progress, now: context.now)
     }
 
     /// Final. Nothing calls back afterwards.
@@ -104,13 +104,13 @@ final class FillCopy {
     private func startPull(bytesMax: Int) {
         let began = context.now
         guard let allowed = allowance() else { return plan.closeSlice() }
-        if exchange(&term, with: allowed.term) != allowed.term { sources = FillSources() }
+        if exchange(&term, with: allowed.term) != allowed.term { sources = SnapshotSources() }
         guard
             let source = sources.choose(
                 from: allowed.sources, staysWithLast: plan.pulled.isSettling,
                 avoidsLeader: allowed.avoidsLeader, now: began)
         else { return plan.closeSlice() }
-        let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.fillCount)
+        let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.snapshotCount)
         let query = plan.query(for: current.replica, floor: allowed.floor, now: began)
         pull = transfers.pull(
             .replica, of: current.group, query: query.encoded(), bytesMax: min(bytesMax, share),
@@ -143,14 +143,15 @@ final class FillCopy {
     /// Nil if there is no valid answer.
     private func receive(
         _ result: Result<Pulled, DatabaseError>, from source: NodeID, sliceBytesMax: Int
-    ) -> FillAnswer.Kind? {
+    ) -> SnapshotResponse.Kind? {
         let scheduler = disk.scheduler
         do throws(DatabaseError) {
             let pulled = try result.get()
-            let answer = try FillAnswer.decode(pulled.summary)
+            let answer = try SnapshotResponse.decode(pulled.summary)
             guard answer.kind == .scan || answer.kind == .changes else { return answer.kind }
             let lastKeys = pulled.blocks.compactMap(\.lastKey)
-            guard lastKeys.allSatisfy({ $0.withUnsafeBytes(FillProgress.allKeys.contains) }) else {
+            guard lastKeys.allSatisfy({ $0.withUnsafeBytes(SnapshotPullProgress.allKeys.contains) })
+            else {
                 throw DatabaseError(
                     .malformed, "invalid snapshot: it contains keys that belong to no table")
             }
@@ -182,7 +183,7 @@ final class FillCopy {
 
     // MARK: Writing
 
-    private func start(_ next: FillPlan<RecordBlock>.Step) {
+    private func start(_ next: SnapshotPlan<RecordBlock>.Step) {
         let (store, file, disk) = (self.store, self.file, self.disk)
         switch next {
         case .store(let progress):

@@ -1,16 +1,16 @@
-// The leader's part in fills: it orders them, and keeps the log that follows them.
+// The leader's part in snapshot transfers: it orders them, and keeps the log that follows them.
 
 import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
 
-final class FillLeader {
+final class SnapshotLeader {
     private static let silenceMax = Nanoseconds.seconds(20)
     private static let sizeInterval = Nanoseconds.seconds(2)
 
     private struct Order {
-        var lease = FillLease()
+        var lease = SnapshotLease()
         var heard: Instant
         var sizeDue = Instant.origin
         var bytes = CopiedBytes.ofSnapshot
@@ -18,15 +18,15 @@ final class FillLeader {
 
     private unowned let replica: any SnapshotSending
     private let context: NodeContext
-    private let sizes: ShardSurvey
-    private unowned let notices: any FillNoticeSender
+    private let sizes: SizeScanner
+    private unowned let notices: any SnapshotNoticeSender
     private var orders: [ReplicaID: Order] = [:]
     private var heldUntil: [ReplicaID: Instant] = [:]
     private var turns = ResyncTurns()
 
     init(
-        _ replica: any SnapshotSending, _ context: NodeContext, sizes: ShardSurvey,
-        notices: any FillNoticeSender
+        _ replica: any SnapshotSending, _ context: NodeContext, sizes: SizeScanner,
+        notices: any SnapshotNoticeSender
     ) {
         self.replica = replica
         self.context = context
@@ -57,13 +57,13 @@ final class FillLeader {
             replica.logSnapshotStart(to: target, at: order.lease.floor)
         }
         // Ahead of later commits on the same connections, so that all journals begin before the first view.
-        notices.tellMembers(.keepJournal(after: .none), about: target)
+        notices.sendToMembers(.keepJournal(after: .none), about: target)
         renew(target)
     }
 
     func didRequestResync(_ target: ReplicaID) {
         guard replica.mayCopy, !replica.store.isSuspect else { return }
-        var lease = FillLease()
+        var lease = SnapshotLease()
         lease.leader = replica.id
         update(&lease, for: target)
         let isAdmitted = turns.admit(
@@ -94,7 +94,7 @@ final class FillLeader {
             guard let follower = replica.core.progress.first(where: { $0.member.replica == target })
             else {
                 end(target, failure: "the follower has left the group")
-                notices.tellMembers(.releaseJournal, about: target)
+                notices.sendToMembers(.releaseJournal, about: target)
                 continue
             }
             if follower.state != .snapshot {
@@ -114,7 +114,7 @@ final class FillLeader {
 
     private func end(_ target: ReplicaID, at position: LogPosition = .init(), failure: String?) {
         guard let order = orders.removeValue(forKey: target) else { return }
-        if failure == nil { notices.tellMembers(.releaseJournal, about: target) }
+        if failure == nil { notices.sendToMembers(.releaseJournal, about: target) }
         replica.snapshotEnded(
             to: target, at: position, bytes: order.bytes.total ?? 0, failure: failure)
     }
@@ -132,9 +132,9 @@ final class FillLeader {
         notices.send(.lease(order.lease), about: target, to: replica.nodeOf(target))
     }
 
-    private func update(_ lease: inout FillLease, for target: ReplicaID) {
+    private func update(_ lease: inout SnapshotLease, for target: ReplicaID) {
         let now = context.now
-        let replicating = replica.core.progress.compactMap { follower -> FillLease.Follower? in
+        let replicating = replica.core.progress.compactMap { follower -> SnapshotLease.Follower? in
             guard follower.state == .replicate, follower.member.replica != target,
                 let heard = follower.acknowledgedAt
             else {
@@ -147,7 +147,7 @@ final class FillLeader {
             memoryStart: replica.core.compacted.index)
     }
 
-    /// The lower of two estimates: the survey ignores compression, and the engine counts overwritten records.
+    /// The lower of two estimates: the size scan ignores compression, and the engine counts overwritten records.
     private var groupSize: (UInt64, isComplete: Bool) {
         let shards = replica.store.state.shards.elements
         let counted = shards.compactMap { sizes.reports[$0.shard.id]?.bytes }

@@ -1,6 +1,6 @@
-// The durable progress of a fill. As a record of the engine, it would make the files of slices overlap.
+// The durable progress of a snapshot transfer. As a record of the engine, it would make the files of slices overlap.
 //
-// Content: "RKFILL01" | store 4 | `FillProgress` | CRC32C 4.
+// Content: "RKFILL01" | store 4 | `SnapshotPullProgress` | CRC32C 4.
 
 import Checksum
 import Glibc
@@ -12,7 +12,7 @@ import StorageAPI
 import Synchronization
 
 /// Lies in the engine's directory, so that an older copy of that brings its own progress. All calls block.
-final class FillProgressFile: Sendable {
+final class SnapshotProgressFile: Sendable {
     private static let magic = Bytes("RKFILL01".utf8)
 
     private let directory: String
@@ -28,7 +28,7 @@ final class FillProgressFile: Sendable {
     /// Nil if there is none. A file that is damaged, or whose store was installed as `current`, is removed.
     func recover(
         besides current: StoreID
-    ) throws(DatabaseError) -> (store: StoreID, progress: FillProgress)? {
+    ) throws(DatabaseError) -> (store: StoreID, progress: SnapshotPullProgress)? {
         guard let bytes = try DurableFile.read(path, bytesMax: Limits.frameBytesMax) else {
             return nil
         }
@@ -37,7 +37,7 @@ final class FillProgressFile: Sendable {
         return nil
     }
 
-    func write(_ progress: FillProgress, of store: StoreID) throws(DatabaseError) {
+    func write(_ progress: SnapshotPullProgress, of store: StoreID) throws(DatabaseError) {
         var writer = ByteWriter(continuing: Self.magic)
         writer.write(store)
         progress.encode(into: &writer)
@@ -61,10 +61,13 @@ final class FillProgressFile: Sendable {
         if code == 0 || isRetry { try EngineDirectory.synchronize(directory) }
     }
 
-    private static func decode(_ bytes: Bytes) throws(DatabaseError) -> (StoreID, FillProgress) {
-        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> (StoreID, FillProgress) in
+    private static func decode(_ bytes: Bytes) throws(DatabaseError) -> (
+        StoreID, SnapshotPullProgress
+    ) {
+        try ByteReader.decode(bytes) {
+            (reader) throws(DatabaseError) -> (StoreID, SnapshotPullProgress) in
             let head = Bytes(try reader.readRaw(magic.count))
-            let found = (try reader.read(StoreID.self), try FillProgress(from: &reader))
+            let found = (try reader.read(StoreID.self), try SnapshotPullProgress(from: &reader))
             guard head == magic, try reader.readUInt32() == crc32c(Bytes(bytes.dropLast(4))) else {
                 throw DatabaseError(.malformed, "the snapshot progress file is corrupt")
             }

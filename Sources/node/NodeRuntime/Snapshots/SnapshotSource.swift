@@ -1,4 +1,4 @@
-// What every replica does for the fills of others: it keeps a change journal, and answers pulls.
+// What every replica does for the snapshot transfers of others: it keeps a change journal, and answers pulls.
 
 import KVBase
 import Metrics
@@ -7,8 +7,8 @@ import ReplicationCore
 import Synchronization
 import SystemdSupport
 
-final class FillSource {
-    /// A fill that takes longer is worth a checkpoint, after which the journal survives a crash.
+final class SnapshotSource {
+    /// A snapshot transfer that takes longer is worth a checkpoint, after which the journal survives a crash.
     private static let checkpointAfter = Nanoseconds.seconds(1)
 
     private final class Revocation: Sendable {
@@ -17,12 +17,12 @@ final class FillSource {
 
     private struct Pull: BlockSource {
         var view: StoreView
-        var query: FillQuery
+        var query: SnapshotQuery
         var revocation: Revocation
         var sentBytes: Counter
 
         func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
-            let answer = try FillReader(view, into: writer).answer(query)
+            let answer = try SnapshotPullReader(view, into: writer).answer(query)
             sentBytes.increment(by: UInt64(writer.byteCount))
             // The files of a store that is given up are dropped whatever views there are.
             if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
@@ -50,7 +50,7 @@ final class FillSource {
 
     var isIdle: Bool { readers.isEmpty && kept.isEmpty && store.journal == nil }
 
-    func open(_ query: FillQuery) throws(DatabaseError) -> any BlockSource {
+    func open(_ query: SnapshotQuery) throws(DatabaseError) -> any BlockSource {
         keepJournal(after: .none, for: query.target)
         let view = try StoreView.answering(
             query, from: store, kept: kept[query.target]?.view)
@@ -85,7 +85,7 @@ final class FillSource {
     }
 
     func tick(_ now: Instant, membership: Membership) {
-        kept = kept.filter { now - $0.value.usedAt < FillLease.duration }
+        kept = kept.filter { now - $0.value.usedAt < SnapshotLease.duration }
         readers.expire(membership, now: now)
         guard let journal = store.journal else { return }
         // Above what is written between two rounds of changes, unless the disk has no room even for that.

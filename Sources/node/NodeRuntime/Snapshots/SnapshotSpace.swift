@@ -1,4 +1,4 @@
-// Room for a fill on the target's disk, if necessary at the cost of the replica's old records.
+// Room for a snapshot transfer on the target's disk, if necessary at the cost of the replica's old records.
 
 import KVBase
 import NodeCore
@@ -7,15 +7,15 @@ import ShardCore
 import StorageAPI
 import SystemdSupport
 
-final class FillSpace {
+final class SnapshotSpace {
     private unowned let replica: any SnapshotReceiving
     private let context: NodeContext
     /// Returns the `claimedBytes` of the other replicas on the disk.
     private let otherClaims: () -> [UInt64]
-    private var admission = FillAdmission()
+    private var admission = SnapshotAdmission()
     private var measurement: StoreMeasurement?
     /// Copies that have room on this disk, including this one.
-    private(set) var fillCount = 1
+    private(set) var snapshotCount = 1
     /// The replica must take no entries and no votes meanwhile.
     private(set) var isDroppingRecords = false
 
@@ -36,13 +36,13 @@ final class FillSpace {
 
     var claimedBytes: UInt64 { admission.claimedBytes }
 
-    func release() { (admission, measurement) = (FillAdmission(), nil) }
+    func release() { (admission, measurement) = (SnapshotAdmission(), nil) }
 
     /// Called with each lease, so that its word about the majority is fresh.
-    func review(_ lease: FillLease, for copy: FillCopy) {
+    func review(_ lease: SnapshotLease, for copy: SnapshotCopy) {
         let disk = replica.disk
         let claims = otherClaims().filter { $0 > 0 }
-        fillCount = claims.count + 1
+        snapshotCount = claims.count + 1
         let wasShort = shortage != nil
         var room = room
         if wasShort { room.oldBytes = measureOldRecords() } else { measurement = nil }
@@ -63,9 +63,9 @@ final class FillSpace {
         if admission.shouldDropRecords { dropRecords() }
     }
 
-    private var room: FillRoom {
+    private var room: SnapshotCapacity {
         let disk = replica.disk
-        var room = FillRoom()
+        var room = SnapshotCapacity()
         room.freeBytes = disk.size.freeBytes
         room.reservedBytes =
             DiskSpace.floor(of: disk.size.totalBytes) + disk.engineFigures.unflushedBytes
@@ -98,10 +98,10 @@ final class FillSpace {
         context.log.warning(
             "dropping the replica's outdated records to make room for a snapshot",
             [LogField("group", replica.group), LogField("path", disk.path)])
-        disk.makeRoomForDeletion()
+        disk.releaseReserves()
         let empty = disk.allocateStore()
         do throws(DatabaseError) {
-            try store.noteOwed(owed)
+            try store.recordOwed(owed)
             try replica.dropRecords(of: membership, in: empty) { [unowned self] in
                 isDroppingRecords = false
             }

@@ -1,4 +1,4 @@
-// The life of a fill on its target: when the copy begins, waits, is installed or is discarded.
+// The life of a snapshot transfer on its target: when the copy begins, waits, is installed or is discarded.
 
 import KVBase
 import Metrics
@@ -7,25 +7,25 @@ import ReplicationCore
 import ShardCore
 import SystemdSupport
 
-final class FillTarget {
+final class SnapshotTarget {
     private enum Phase {
         case copying, installing
         /// The progress file goes first: it must never name a store whose records are being deleted.
         case removingFile(isInstalled: Bool, isUnderWay: Bool)
     }
 
-    let space: FillSpace
-    /// See `FillSources.candidates`.
+    let space: SnapshotSpace
+    /// See `SnapshotSources.candidates`.
     var trusted: [NodeID] = []
     private unowned let replica: any SnapshotReceiving
     private let context: NodeContext
     private let transfers: Transfers
-    private unowned let notices: any FillNoticeSender
-    private var copy: FillCopy?
+    private unowned let notices: any SnapshotNoticeSender
+    private var copy: SnapshotCopy?
     /// The phase of `copy`.
     private var phase = Phase.copying
     private var hasLoggedStart = false
-    private var order = FillOrder() {
+    private var order = SnapshotOrder() {
         didSet {
             guard (order.current == nil) != (oldValue.current == nil) else { return }
             if order.current == nil { space.release() }
@@ -35,7 +35,7 @@ final class FillTarget {
 
     init(
         _ replica: any SnapshotReceiving, _ context: NodeContext, transfers: Transfers,
-        notices: any FillNoticeSender, space: FillSpace
+        notices: any SnapshotNoticeSender, space: SnapshotSpace
     ) {
         self.space = space
         self.replica = replica
@@ -50,9 +50,9 @@ final class FillTarget {
     var store: StoreID? { copy?.store }
 
     /// Also for a copy that an earlier process left.
-    func begin(into store: StoreID, from progress: FillProgress) {
+    func begin(into store: StoreID, from progress: SnapshotPullProgress) {
         (phase, hasLoggedStart) = (.copying, false)
-        copy = FillCopy(
+        copy = SnapshotCopy(
             replacing: replica.store, on: replica.disk, into: store, from: progress, context,
             transfers: transfers,
             allowance: { [unowned self] in allowance },
@@ -82,12 +82,12 @@ final class FillTarget {
 
     // MARK: The lease
 
-    /// See `FillOrder.receive`.
+    /// See `SnapshotOrder.receive`.
     private var usable: LogPosition? {
         replica.isInstallingSnapshot || replica.store.isSuspect ? nil : replica.store.state.applied
     }
 
-    func receive(_ lease: FillLease, from leader: NodeID) {
+    func receive(_ lease: SnapshotLease, from leader: NodeID) {
         if let position = order.receive(lease, from: leader, usable: usable, now: context.now) {
             return send(.done(lease: lease.id, position: position), to: leader)
         }
@@ -95,9 +95,9 @@ final class FillTarget {
         report()
     }
 
-    private func proceed(under lease: FillLease) {
+    private func proceed(under lease: SnapshotLease) {
         replica.pushedSnapshots?.drop()
-        if copy == nil { begin(into: replica.disk.allocateStore(), from: FillProgress()) }
+        if copy == nil { begin(into: replica.disk.allocateStore(), from: SnapshotPullProgress()) }
         guard case .copying = phase, let copy else { return }
         space.review(lease, for: copy)
         let applied = replica.store.state.applied
@@ -124,7 +124,7 @@ final class FillTarget {
 
     private func report() {
         guard let (lease, leader, _) = order.current else { return }
-        let pulled = copy?.plan.pulled ?? FillProgress()
+        let pulled = copy?.plan.pulled ?? SnapshotPullProgress()
         send(
             .progress(lease: lease.id, view: pulled.newestView.index, bytes: pulled.bytes),
             to: leader)
@@ -134,28 +134,28 @@ final class FillTarget {
         }
     }
 
-    private func send(_ notice: FillNotice, to node: NodeID) {
+    private func send(_ notice: SnapshotNotice, to node: NodeID) {
         notices.send(notice, about: replica.id, to: node)
     }
 
-    private var allowance: FillCopy.Allowance? {
+    private var allowance: SnapshotCopy.Allowance? {
         guard let (lease, leader, _) = order.current, lease.term >= replica.core.term,
             !lease.isPaused,
             space.allowsPull, !replica.isInstallingSnapshot
         else { return nil }
         let (nodes, own) = (context.cluster.map.nodes, context.cluster.node)
         let isVoter = replica.core.membership.isVoter(replica.id)
-        let sources = FillSources.candidates(
+        let sources = SnapshotSources.candidates(
             leader: leader, followers: lease.followers,
             trusted: isVoter ? nil : trusted,
             isNear: { nodes[$0]?.zone == nodes[own]?.zone })
         // The log of a replica that needs a resync is up to date, and a snapshot must reach its end to be installed.
         let last = replica.core.lastPosition
         let logged = replica.needsResync && last.term == lease.term ? last.index : .none
-        return FillCopy.Allowance(
+        return SnapshotCopy.Allowance(
             term: lease.term, floor: max(lease.floor, logged), sources: sources,
             avoidsLeader: !isVoter && !trusted.contains(leader),
-            fillCount: space.fillCount)
+            snapshotCount: space.snapshotCount)
     }
 
     func tick(_ now: Instant) {
@@ -222,7 +222,7 @@ final class FillTarget {
                 return replica.disk.report(error)
             }
             copy = nil
-            notices.tellMembers(.releaseJournal, about: replica.id)
+            notices.sendToMembers(.releaseJournal, about: replica.id)
             if !isInstalled { replica.discardSnapshot(in: store) }
         }
     }

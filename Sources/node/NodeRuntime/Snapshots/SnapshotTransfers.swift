@@ -1,4 +1,4 @@
-// A replica's three roles in fills, the snapshots of format version 6: leader, source and target.
+// A replica's three roles in the pulled snapshots of format version 6: leader, source and target.
 
 import EventLoop
 import KVBase
@@ -7,43 +7,43 @@ import ReplicationCore
 import ShardCore
 
 /// Delivers notices about the snapshot of `member`, also to this node.
-protocol FillNoticeSender: AnyObject {
-    func send(_ notice: FillNotice, about member: ReplicaID, to node: NodeID?)
-    func tellMembers(_ notice: FillNotice, about member: ReplicaID)
+protocol SnapshotNoticeSender: AnyObject {
+    func send(_ notice: SnapshotNotice, about member: ReplicaID, to node: NodeID?)
+    func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID)
 }
 
 /// Routes notices and time to the roles. Its timer runs only while one of them has work.
-final class ReplicaFills: TransferParty, FillNoticeSender {
-    let space: FillSpace
+final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
+    let space: SnapshotSpace
     private unowned let replica: any SnapshotSending & SnapshotReceiving
     private let context: NodeContext
     private let transfers: Transfers
-    private let sizes: ShardSurvey
-    private lazy var leader = FillLeader(replica, context, sizes: sizes, notices: self)
-    private lazy var target = FillTarget(
+    private let sizes: SizeScanner
+    private lazy var leader = SnapshotLeader(replica, context, sizes: sizes, notices: self)
+    private lazy var target = SnapshotTarget(
         replica, context, transfers: transfers, notices: self, space: space)
-    private let source: FillSource
+    private let source: SnapshotSource
     private let resync: ResyncProposer
     private var timer: LoopTimer?
     private var requestDue = Instant.origin
 
-    /// See `FillSpace` for `otherClaims`.
+    /// See `SnapshotSpace` for `otherClaims`.
     init(
         _ replica: any SnapshotSending & SnapshotReceiving, _ context: NodeContext,
-        transfers: Transfers, sizes: ShardSurvey, otherClaims: @escaping () -> [UInt64]
+        transfers: Transfers, sizes: SizeScanner, otherClaims: @escaping () -> [UInt64]
     ) {
         (self.replica, self.context, self.transfers, self.sizes) = (
             replica, context, transfers, sizes
         )
-        space = FillSpace(replica, context, otherClaims: otherClaims)
-        source = FillSource(of: replica.store, on: replica.disk, context)
+        space = SnapshotSpace(replica, context, otherClaims: otherClaims)
+        source = SnapshotSource(of: replica.store, on: replica.disk, context)
         resync = ResyncProposer(replica, context)
     }
 
     deinit { timer?.cancel() }
 
     /// Takes up the journal and the copy that an earlier process left.
-    func recover(_ copy: (store: StoreID, progress: FillProgress)?) {
+    func recover(_ copy: (store: StoreID, progress: SnapshotPullProgress)?) {
         if let copy { target.begin(into: copy.store, from: copy.progress) }
         if !isIdle { startTimer() }
     }
@@ -80,9 +80,9 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
 
     // MARK: Target
 
-    /// A fill or a pushed snapshot.
+    /// A pulled or a pushed snapshot.
     var isReceiving: Bool { orderedIn != nil || replica.pushedSnapshots?.store != nil }
-    /// The term of the leader that has ordered a fill.
+    /// The term of the leader that has ordered a snapshot transfer.
     var orderedIn: Term? { target.orderedIn }
     /// The store that is being filled.
     var store: StoreID? { target.store }
@@ -93,7 +93,7 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
     func trust(_ sources: [NodeID]) { target.trusted = sources }
 
     /// For a follower that cannot use the log. The request may be lost: repeat it as often as convenient.
-    func requestFill() {
+    func requestSnapshot() {
         let now = context.now
         guard requestDue <= now, !isReceiving, !replica.isLeader else { return }
         requestDue = now + .seconds(1)
@@ -102,13 +102,13 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
 
     // MARK: Messages
 
-    /// A node that reaches the level later than its peers joins in when they repeat themselves.
+    /// A node that reaches the format version later than its peers joins in when they repeat themselves.
     private var takesPart: Bool { replica.isLed && context.level >= .bulkTransfers }
 
-    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
-        let query = try FillQuery.decode(query)
+    func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {
+        let query = try SnapshotQuery.decode(query)
         guard takesPart, !replica.isInstallingSnapshot, !replica.store.isSuspect,
-            replica.core.node(of: query.target) == asker
+            replica.core.node(of: query.target) == requester
         else {
             throw DatabaseError(
                 .unavailable,
@@ -120,7 +120,7 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
     }
 
     func receive(notice bytes: Bytes, from sender: NodeID) throws(DatabaseError) {
-        let (member, notice) = try FillNotice.decode(bytes)
+        let (member, notice) = try SnapshotNotice.decode(bytes)
         guard takesPart else { return }
         startTimer()
         let isFromTarget = replica.core.node(of: member) == sender
@@ -146,7 +146,7 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
         }
     }
 
-    func send(_ notice: FillNotice, about member: ReplicaID, to node: NodeID?) {
+    func send(_ notice: SnapshotNotice, about member: ReplicaID, to node: NodeID?) {
         guard let node else { return }
         let bytes = notice.encoded(target: member)
         if node == context.cluster.node {
@@ -158,7 +158,7 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
     }
 
     /// All but `member` itself.
-    func tellMembers(_ notice: FillNotice, about member: ReplicaID) {
+    func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID) {
         for other in replica.core.membership.all where other.replica != member {
             send(notice, about: member, to: other.node)
         }
@@ -169,7 +169,7 @@ final class ReplicaFills: TransferParty, FillNoticeSender {
     private func startTimer() {
         guard timer == nil, !replica.isFailed else { return }
         timer = context.loop.schedule(
-            after: FillLease.interval, repeating: FillLease.interval
+            after: SnapshotLease.interval, repeating: SnapshotLease.interval
         ) { [weak self] in self?.tick() }
     }
 

@@ -1,4 +1,4 @@
-// A view of a store from which pulls of a fill are answered.
+// A view of a store from which pulls of a snapshot transfer are answered.
 
 import KVBase
 import NodeCore
@@ -6,7 +6,7 @@ import ReplicationCore
 import StorageAPI
 
 /// Read by one thread at a time. The engine's view ends with the last reference.
-final class StoreView: FillView, Sendable {
+final class StoreView: SnapshotView, Sendable {
     /// Keeps a pull through deleted records well below the puller's timeout.
     private static let deletedMax = 200_000
 
@@ -22,9 +22,9 @@ final class StoreView: FillView, Sendable {
 
     deinit { snapshot.release() }
 
-    /// A fill that is settling stays with the view that was `kept` for it, unless that has become too old.
+    /// A snapshot transfer that is settling stays with the view that was `kept` for it, unless that has become too old.
     static func answering(
-        _ query: FillQuery, from store: ReplicaStore, kept: StoreView?
+        _ query: SnapshotQuery, from store: ReplicaStore, kept: StoreView?
     ) throws(DatabaseError) -> StoreView {
         guard query.progress.isSettling, let kept, kept.state.applied.index >= query.oldestView
         else { return try StoreView(of: store) }
@@ -42,4 +42,4 @@ final class StoreView: FillView, Sendable {
     }
 }
 
-extension BlockWriter: FillSink {}
+extension BlockWriter: SnapshotSink {}

@@ -25,19 +25,19 @@ final class KeySizeReporter {
 
     private let context: NodeContext
     private let replicas: any ReplicaLookup
-    private let sizes: ShardSurvey
+    private let sizes: SizeScanner
     private var ranking = KeyRanking()
     private var shardSizes = SizeHistory<ShardVersion>()
     private var refreshedAt = Instant.origin
     private(set) var report = KeySizeReport()
 
-    init(_ context: NodeContext, replicas: any ReplicaLookup, sizes: ShardSurvey) {
+    init(_ context: NodeContext, replicas: any ReplicaLookup, sizes: SizeScanner) {
         self.context = context
         self.replicas = replicas
         self.sizes = sizes
     }
 
-    /// Call after `ShardSurvey.tick`, which makes each `StoreSizes` track its current shards.
+    /// Call after `SizeScanner.tick`, which makes each `StoreSizes` track its current shards.
     func step() {
         guard context.now - refreshedAt >= Self.refreshInterval else { return }
         refreshedAt = context.now

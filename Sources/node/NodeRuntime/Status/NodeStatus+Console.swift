@@ -12,8 +12,8 @@ extension NodeStatus {
         for path in ["/console", NodePage.path] {
             daemon.addPage(path) { [self] request in
                 let page = NodePage(name: name, known: read(), request: request)
-                if let place = page.acting.flatMap({ page.link(to: NodePage.path, of: $0) }) {
-                    return .console(at: place)
+                if let index = page.acting.flatMap({ page.link(to: NodePage.path, of: $0) }) {
+                    return .console(at: index)
                 }
                 return daemon.inPlaceOfConsole(request) { page.whole(status: sentence()) }
             }
@@ -32,12 +32,12 @@ private struct NodePage {
     let request: AdminRequest
 
     /// One that was frozen is still registered with, beside the one that took its place.
-    var acting: NodeStatus.ControllerPicture? {
+    var acting: NodeStatus.ControllerStatus? {
         known.controllers.filter { $0.isRegistered && isHeard($0) }
             .max { $0.heardAt ?? .origin < $1.heardAt ?? .origin }
     }
 
-    private func isHeard(_ controller: NodeStatus.ControllerPicture) -> Bool {
+    private func isHeard(_ controller: NodeStatus.ControllerStatus) -> Bool {
         controller.heardAt.map { EventLoop.monotonicNow() - $0 <= Self.silenceMax } ?? false
     }
 
@@ -193,7 +193,7 @@ private struct NodePage {
     /// For look-up only.
     private var reached: Set<NodeID> { Set(known.peers.filter(\.isOpen).map(\.node)) }
 
-    func link(to path: String, of controller: NodeStatus.ControllerPicture) -> String? {
+    func link(to path: String, of controller: NodeStatus.ControllerStatus) -> String? {
         request.link(to: path, at: controller.admin, isSecure: controller.isSecure)
     }
 }

@@ -57,7 +57,7 @@ extension NodeStatus {
     }
 }
 
-extension NodeStatus.ReplicaPicture {
+extension NodeStatus.ReplicaStatus {
     var json: String {
         "{\"group\":\"\(group)\",\"replica\":\"\(replica)\",\"role\":\"\(role)\""
             + ",\"leader\":\"\(leader)\",\"term\":\(term.rawValue)"
@@ -71,15 +71,15 @@ extension NodeStatus.ReplicaPicture {
 }
 
 extension GroupReplica {
-    var picture: NodeStatus.ReplicaPicture {
-        NodeStatus.ReplicaPicture(
+    var status: NodeStatus.ReplicaStatus {
+        NodeStatus.ReplicaStatus(
             group: group, replica: id, role: isFailed ? "failed" : isLed ? "\(core.role)" : "owner",
             leader: core.leader, term: core.term, last: core.lastPosition.index,
             commit: core.commit, applied: store.state.applied.index, disk: disk.index,
             shards: store.state.shards.count, writesWaiting: requests.writeCount,
             readsWaiting: requests.readCount, pendingBytes: requests.unloggedBytes,
-            retainedBytes: core.retainedBytes, snapshotsSending: fills.sendingCount,
-            isReceivingSnapshot: fills.isReceiving, service: service,
+            retainedBytes: core.retainedBytes, snapshotsSending: snapshots.sendingCount,
+            isReceivingSnapshot: snapshots.isReceiving, service: service,
             voters: core.membership.voters)
     }
 

@@ -53,10 +53,10 @@ final class NodeStatus: Sendable {
         var tables = TableReport()
         /// When this was published, by the clock of the disks.
         var time = Instant.origin
-        var replicas: [ReplicaPicture] = []
-        var peers: [PeerPicture] = []
+        var replicas: [ReplicaStatus] = []
+        var peers: [PeerStatus] = []
         var controllersConnected = 0
-        var controllers: [ControllerPicture] = []
+        var controllers: [ControllerStatus] = []
         /// This one, and all of the cluster.
         var node = NodeID.none
         var nodes: [Node] = []
@@ -71,7 +71,7 @@ final class NodeStatus: Sendable {
     }
 
     /// What there is to know of one replica.
-    struct ReplicaPicture: Sendable {
+    struct ReplicaStatus: Sendable {
         var group: GroupID
         var replica: ReplicaID
         var role: String
@@ -104,7 +104,7 @@ final class NodeStatus: Sendable {
     }
 
     /// One of the setting `controllers`.
-    struct ControllerPicture: Sendable {
+    struct ControllerStatus: Sendable {
         var address: SocketAddress
         /// Nil while there is no connection.
         var name: String?
@@ -119,7 +119,7 @@ final class NodeStatus: Sendable {
         var problem: String?
     }
 
-    struct PeerPicture: Sendable {
+    struct PeerStatus: Sendable {
         var node: NodeID
         var isOpen: Bool
         var sendFailures: UInt64
@@ -281,7 +281,7 @@ final class NodeStatus: Sendable {
             "kvnode_controllers_connected", "Controllers that this node has a connection to."
         ) { [self] in Double(read().controllersConnected) }
         func perPeer(
-            _ name: String, _ help: String, _ count: @escaping @Sendable (PeerPicture) -> UInt64
+            _ name: String, _ help: String, _ count: @escaping @Sendable (PeerStatus) -> UInt64
         ) {
             registry.collector(name, .counter, help) { [self] in
                 read().peers.prefix(Self.peersMax).map {
@@ -458,9 +458,9 @@ extension NodeServer {
         snapshot.time = EventLoop.runningNow()
         snapshot.replicas.reserveCapacity(replicas.elements.count)
         for replica in replicas.elements {
-            let picture = replica.picture
-            snapshot.replicas.append(picture)
-            snapshot.requestsInFlight += picture.writesWaiting + picture.readsWaiting
+            let status = replica.status
+            snapshot.replicas.append(status)
+            snapshot.requestsInFlight += status.writesWaiting + status.readsWaiting
             snapshot.proposalsPending += replica.requests.loggedCount
             if replica.isFailed {
                 snapshot.failed += 1
@@ -481,8 +481,8 @@ extension NodeServer {
                 let match = follower.match.rawValue
                 snapshot.replicationLag = max(snapshot.replicationLag, last - min(last, match))
             }
-            snapshot.snapshotsInFlight += replica.fills.sendingCount
-            if replica.fills.isReceiving { snapshot.snapshotsInFlight += 1 }
+            snapshot.snapshotsInFlight += replica.snapshots.sendingCount
+            if replica.snapshots.isReceiving { snapshot.snapshotsInFlight += 1 }
             snapshot.retainedBytes += replica.core.retainedBytes
         }
         snapshot.disks = disks.map { disk in
@@ -497,9 +497,9 @@ extension NodeServer {
                 engines: disk.engineFigures, scrub: disk.scrub)
         }
         snapshot.lostDisks = lostDisks.map(\.path)
-        snapshot.peers = context.peers.pictures
+        snapshot.peers = context.peers.statuses
         snapshot.controllersConnected = controllers.connectedCount
-        snapshot.controllers = controllers.pictures
+        snapshot.controllers = controllers.statuses
         (snapshot.node, snapshot.nodes) = (context.cluster.node, context.cluster.nodes)
         snapshot.routers = sessions.count
         snapshot.readCounts = LSMReadCounts.ofThisThread()
@@ -507,7 +507,7 @@ extension NodeServer {
         let failures = context.transport.checksumFailures
         metrics.networkChecksumFailures.increment(
             by: failures - min(failures, metrics.networkChecksumFailures.value))
-        snapshot.backup = backup.capture?.keeper.current.report
+        snapshot.backup = backup.capture?.uploader.current.report
         snapshot.load = loadReporter.latest
         snapshot.groups = NodeStatus.busiest(loadReporter.groupTotals, by: loadReporter.latest)
         snapshot.keysSkipped = costs.load.keysSkipped

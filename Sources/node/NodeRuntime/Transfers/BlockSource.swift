@@ -14,9 +14,9 @@ enum TransferKind: UInt8 {
 }
 
 /// A replica's side of one kind of transfer. Called on the loop.
-protocol TransferParty: AnyObject {
+protocol TransferEndpoint: AnyObject {
     /// Takes the view that answers a pull. An error goes back to the puller.
-    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource
+    func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource
     func receive(notice: Bytes, from sender: NodeID) throws(DatabaseError)
 }
 

@@ -16,7 +16,7 @@ final class PullServer {
     private let context: NodeContext
     private let replicas: any ReplicaLookup
     /// Returns the side of a running replica that takes part in a kind of transfer.
-    private let party: (GroupID, TransferKind) -> (any TransferParty)?
+    private let endpoint: (GroupID, TransferKind) -> (any TransferEndpoint)?
     /// The connections of the pulls being read for other nodes, by a number of this server.
     private var connections: [UInt64: RPCConnection] = [:]
     private var nextNumber: UInt64 = 0
@@ -35,14 +35,14 @@ final class PullServer {
 
     init(
         _ context: NodeContext, replicas: any ReplicaLookup,
-        party: @escaping (GroupID, TransferKind) -> (any TransferParty)?
+        endpoint: @escaping (GroupID, TransferKind) -> (any TransferEndpoint)?
     ) {
         self.context = context
         self.replicas = replicas
-        self.party = party
+        self.endpoint = endpoint
     }
 
-    func serve(_ request: PullRequest, for asker: NodeID, on connection: RPCConnection) {
+    func serve(_ request: PullRequest, for requester: NodeID, on connection: RPCConnection) {
         nextNumber += 1
         let (number, token, frames) = (nextNumber, request.token, frames)
         connections[number] = connection
@@ -74,18 +74,18 @@ final class PullServer {
                         .overloaded, "copy request refused: the connection's send buffer is full")))
         }
         read(
-            request.query, bytesMax: Int(request.bytesMax), for: asker,
+            request.query, bytesMax: Int(request.bytesMax), for: requester,
             streaming: { send(.block($0.sealed())) }, then: finish)
     }
 
     /// The result has the blocks unless `stream` takes them. An error may be reported before this returns.
     func read(
-        _ query: TransferMessage, bytesMax: Int, for asker: NodeID,
+        _ query: TransferMessage, bytesMax: Int, for requester: NodeID,
         streaming stream: (@Sendable (RecordBlock) -> Void)? = nil,
         then completion: @escaping (Result<Pulled, DatabaseError>) -> Void
     ) {
         guard let replica = replicas.replica(of: query.group), !replica.isFailed,
-            let party = party(query.group, query.kind)
+            let endpoint = endpoint(query.group, query.kind)
         else {
             let message = "\(context.settings.name) has no running replica of group \(query.group)"
             return completion(.failure(DatabaseError(.unavailable, message)))
@@ -103,7 +103,7 @@ final class PullServer {
         }
         let source: any BlockSource
         do throws(DatabaseError) {
-            source = try party.open(query.body, for: asker)
+            source = try endpoint.open(query.body, for: requester)
         } catch {
             return fail(error)
         }

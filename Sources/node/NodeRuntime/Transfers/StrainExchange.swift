@@ -24,7 +24,7 @@ final class StrainExchange {
     func advance() {
         let now = context.now
         let disturbsClients = disks.contains(where: \.scheduler.disturbsClients)
-        if disturbsClients { context.times.noteDisturbance(at: now) }
+        if disturbsClients { context.times.recordDisturbance(at: now) }
         context.times.advance(to: now)
         let strain = max(context.times.strain, peers.highest(now: now))
         for disk in disks { disk.scheduler.advance(strain: strain) }
@@ -34,7 +34,7 @@ final class StrainExchange {
 
     func receive(_ report: StrainReport, from sender: NodeID) {
         peers.receive(report, from: sender, now: context.now)
-        if report.disturbsClients { context.times.noteDisturbance(at: context.now) }
+        if report.disturbsClients { context.times.recordDisturbance(at: context.now) }
     }
 
     private func send(_ own: StrainReport) {

@@ -27,16 +27,16 @@ final class Transfers {
     let server: PullServer
     private let context: NodeContext
     /// Returns the side of a running replica that takes part in a kind of transfer.
-    private let party: (GroupID, TransferKind) -> (any TransferParty)?
+    private let endpoint: (GroupID, TransferKind) -> (any TransferEndpoint)?
     private var links: [NodeID: PullLink] = [:]
 
     init(
         _ context: NodeContext, replicas: any ReplicaLookup,
-        party: @escaping (GroupID, TransferKind) -> (any TransferParty)?
+        endpoint: @escaping (GroupID, TransferKind) -> (any TransferEndpoint)?
     ) {
         self.context = context
-        self.party = party
-        server = PullServer(context, replicas: replicas, party: party)
+        self.endpoint = endpoint
+        server = PullServer(context, replicas: replicas, endpoint: endpoint)
     }
 
     /// `source` may be this node. The blocks are verified by a thread of `disk`.
@@ -104,7 +104,7 @@ final class Transfers {
     }
 
     func receive(notice: TransferMessage, from sender: NodeID) throws(DatabaseError) {
-        try party(notice.group, notice.kind)?.receive(notice: notice.body, from: sender)
+        try endpoint(notice.group, notice.kind)?.receive(notice: notice.body, from: sender)
     }
 
     /// Called every second.

@@ -18,7 +18,7 @@ final class SimulatedVitals: VitalsSource {
     init(_ process: SimulatedProcess) { self.process = process }
 
     func start() {
-        meter.noteWakeUp(at: .monotonic)
+        meter.recordWakeUp(at: .monotonic)
         process.schedule(after: VitalsMeter.sleepTime) { [weak self] in self?.start() }
     }
 
