@@ -97,6 +97,19 @@ import ValueCore
         #expect(controllers.flush())
     }
 
+    @Test func aWriteThatWaitedForTheFormerOwnerCountsOnce() throws {
+        let costs = RequestCosts(
+            context, replicas: GroupReplicas(), sessions: RouterSessions(), disks: [],
+            vitals: VitalsProbe(), load: LoadMeter(seed: 1, now: context.now), seed: 1)
+        let counter = RequestCounter(of: data.store, costs: costs)
+        for flags: OperationFlags in [[], .previousImported] {
+            try data.with(data.bytes(.put, "a", [1], flags: flags)) {
+                counter.count($0, try data.store.locate($0), .noOne)
+            }
+        }
+        #expect(counter.admittedWrites == 1 && counter.admittedReads == 0)
+    }
+
     // MARK: Maintenance
 
     @Test func onlyALeaderScansItsShards() {

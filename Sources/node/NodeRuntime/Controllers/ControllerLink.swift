@@ -91,8 +91,7 @@ final class ControllerLink {
         sequence += 1
         let isFirst = sentThrough == ShardID.none
         var heartbeat = delegate.heartbeat(
-            sequence: sequence, shards: takeReports(), loadNumber: &loadNumber,
-            isFirst: isFirst)
+            sequence: sequence, shards: takeReports(), loadNumber: &loadNumber, isFirst: isFirst)
         // An older controller would take the padding before this field for a backup report.
         if (connection.peer?.levels.highest ?? 0) < FormatVersion.loadReports.rawValue {
             heartbeat.load?.transactionalTables = []

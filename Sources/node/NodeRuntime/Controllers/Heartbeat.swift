@@ -27,11 +27,9 @@ extension NodeServer {
                     report.ranges = quorum.antiEntropy.reports(of: replica.id, all: isFirst)
                 }
                 return report
-            }, shards: shards,
-            load: hasLoad ? nil : loadReporter.latest,
+            }, shards: shards, load: hasLoad ? nil : loadReporter.latest,
             copies: replicas.elements.flatMap { $0.copyReports() } + quorum.restores.reports,
-            digests: maintenance.digests.reports(),
-            marked: context.cluster.levels.marked,
+            digests: maintenance.digests.reports(), marked: context.cluster.levels.marked,
             silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
             datedAhead: datedAhead, backup: backup.capture?.uploader.current.report)
     }

@@ -30,11 +30,8 @@ final class BackupAgent {
         _ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk], changes: EngineChanges,
         memoryBytes: UInt64
     ) {
-        self.context = context
-        self.replicas = replicas
-        self.disks = disks
-        self.changes = changes
-        self.memoryBytes = memoryBytes
+        (self.context, self.replicas, self.disks) = (context, replicas, disks)
+        (self.changes, self.memoryBytes) = (changes, memoryBytes)
     }
 
     /// Starts to capture changes, if there is a destination and the format version allows it.

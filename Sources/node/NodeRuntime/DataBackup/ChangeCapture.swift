@@ -56,8 +56,7 @@ final class ChangeCapture {
         noted += changes.noted
         parts.append(
             AppliedChanges.Part(
-                run: run, start: start, noted: count..<noted.count,
-                floors: changes.recordedFloors))
+                run: run, start: start, noted: count..<noted.count, floors: changes.recordedFloors))
         if changes.endsSpan, replica.isLed {
             checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
         }

@@ -37,9 +37,7 @@ final class PageCopies {
     init(_ context: NodeContext, replicas: any ReplicaLookup, _ uploader: ChangeUploader)
         throws(DatabaseError)
     {
-        self.context = context
-        self.replicas = replicas
-        self.uploader = uploader
+        (self.context, self.replicas, self.uploader) = (context, replicas, uploader)
         thread = try WorkerThread(name: "backup-pages")
     }
 
@@ -169,8 +167,7 @@ final class PageCopies {
 
     private func wait(for error: DatabaseError) {
         if failures == 0 {
-            context.log.warning(
-                "the base backup is delayed", [LogField("reason", error.message)])
+            context.log.warning("the base backup is delayed", [LogField("reason", error.message)])
         }
         rest(min(Self.retryMin * (1 << UInt64(min(failures, 6))), Self.retryMax))
         failures += 1

@@ -47,9 +47,7 @@ final class Handovers {
         _ replica: any HandoverReplica, _ context: NodeContext, snapshots: SnapshotTransfers,
         find: @escaping (GroupID) -> Handovers?
     ) {
-        self.replica = replica
-        self.context = context
-        self.snapshots = snapshots
+        (self.replica, self.context, self.snapshots) = (replica, context, snapshots)
         self.find = find
     }
 

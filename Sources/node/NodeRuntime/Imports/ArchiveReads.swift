@@ -48,8 +48,7 @@ final class ArchiveReads {
     let sources: ArchiveSources
 
     init(_ context: NodeContext, replicas: any ReplicaLookup) {
-        self.context = context
-        self.replicas = replicas
+        (self.context, self.replicas) = (context, replicas)
         sources = ArchiveSources(context)
     }
 

@@ -24,8 +24,7 @@ final class ShardReadServer {
     private var ownAnswers: [ShardRecords] = []
 
     init(_ context: NodeContext, replicas: GroupReplicas) {
-        self.context = context
-        self.replicas = replicas
+        (self.context, self.replicas) = (context, replicas)
     }
 
     var hasOwnAnswers: Bool { !ownAnswers.isEmpty }

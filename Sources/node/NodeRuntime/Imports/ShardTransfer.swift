@@ -82,8 +82,7 @@ final class ShardTransfer {
             rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk)
         let conditions = ImportContext(
             role: role, cursor: cursor, applied: replica.store.state.applied.index,
-            hasRoom: hasRoom,
-            sliceBytes: min(sliceBytes, context.limits.sliceBytesMax),
+            hasRoom: hasRoom, sliceBytes: min(sliceBytes, context.limits.sliceBytesMax),
             now: context.now)
         for action in core.poll(conditions) { perform(action) }
     }

@@ -79,7 +79,7 @@ extension RequestIntake {
             context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
             context.times.record(waiter, .ok, count: count)
         }
-        for (group, reads) in outcome.tallies { replicas[group]?.count(reads) }
+        for (group, reads) in outcome.tallies { replicas[group]?.counter.count(reads) }
         context.metrics.gets.increment(by: UInt64(outcome.yield.answered))
         context.metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
         laneScheduler.didSift(outcome.yield, at: began)

@@ -39,9 +39,7 @@ final class ChunkedCopy {
         _ replica: any ChunkedCopyHost, _ context: NodeContext, progress: ImportProgress,
         archiveReads: ArchiveReads
     ) {
-        self.replica = replica
-        self.context = context
-        self.progress = progress
+        (self.replica, self.context, self.progress) = (replica, context, progress)
         self.archiveReads = archiveReads
     }
 
@@ -83,8 +81,7 @@ final class ChunkedCopy {
             }
             let token = context.random.next()
             chunks.append(
-                Chunk(
-                    shard: owned.shard.id, cursor: cursor, token: token, asked: now))
+                Chunk(shard: owned.shard.id, cursor: cursor, token: token, asked: now))
             switch source {
             case .group(let former):
                 replica.ask(

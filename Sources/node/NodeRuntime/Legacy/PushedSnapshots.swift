@@ -25,9 +25,7 @@ final class PushedSnapshots {
     private var incoming: SnapshotReceiver? { didSet { replica.wake() } }
 
     init(_ replica: any PushedSnapshotHost, _ context: NodeContext, pulled: SnapshotTransfers) {
-        self.replica = replica
-        self.context = context
-        self.pulled = pulled
+        (self.replica, self.context, self.pulled) = (replica, context, pulled)
     }
 
     /// The store that receives a snapshot; nil if none is being received.

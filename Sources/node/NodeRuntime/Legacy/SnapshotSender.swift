@@ -48,8 +48,7 @@ final class SnapshotSender {
         (self.replica, self.context, self.isHeld, self.didEnd) = (replica, context, isHeld, didEnd)
         self.target = target
         var bounds = SnapshotReader.Bounds()
-        bounds.loggedBytesMax = min(
-            bounds.loggedBytesMax, context.limits.tuning.retainedBytesMax)
+        bounds.loggedBytesMax = min(bounds.loggedBytesMax, context.limits.tuning.retainedBytesMax)
         reader = try SnapshotReader(replica.store, bounds)
         appliedBytes = replica.backlog.appliedBytes
         snapshot = context.random.next()

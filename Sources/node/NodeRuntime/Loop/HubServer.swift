@@ -16,8 +16,7 @@ final class HubServer {
     private var routers: [Hub.RouterID: RPCConnection] = [:]
 
     init(_ context: NodeContext, replicas: GroupReplicas) {
-        self.context = context
-        self.replicas = replicas
+        (self.context, self.replicas) = (context, replicas)
     }
 
     func receive(_ input: HubInput, from session: RouterSession) {

@@ -36,16 +36,9 @@ final class RequestIntake {
         responder: Responder, costs: RequestCosts, quorum: QuorumService, disks: [Disk],
         vitals: any VitalsSource, readers: Helpers, observer: (any NodeObserver)?
     ) {
-        self.context = context
-        self.replicas = replicas
-        self.sessions = sessions
-        self.responder = responder
-        self.costs = costs
-        self.quorum = quorum
-        self.disks = disks
-        self.vitals = vitals
-        self.readers = readers
-        self.observer = observer
+        (self.context, self.replicas, self.sessions) = (context, replicas, sessions)
+        (self.responder, self.costs, self.quorum, self.disks) = (responder, costs, quorum, disks)
+        (self.vitals, self.readers, self.observer) = (vitals, readers, observer)
         laneScheduler = LaneScheduler(
             threadsMax: min(context.settings.readThreads, readers.processors),
             turnBytesMin: context.limits.laneTurnBytesMin)

@@ -18,11 +18,8 @@ final class Responder {
         _ context: NodeContext, sessions: RouterSessions, controllers: ControllerLinks,
         quorum: QuorumService, observer: (any NodeObserver)?
     ) {
-        self.context = context
-        self.sessions = sessions
-        self.controllers = controllers
-        self.quorum = quorum
-        self.observer = observer
+        (self.context, self.sessions, self.controllers) = (context, sessions, controllers)
+        (self.quorum, self.observer) = (quorum, observer)
     }
 
     /// Does nothing if the connection of the request is closed.

@@ -27,8 +27,7 @@ final class ExpirySweep {
     private var shards: Set<ShardID> = []
 
     init(_ context: NodeContext, replicas: any ReplicaLookup) {
-        self.context = context
-        self.replicas = replicas
+        (self.context, self.replicas) = (context, replicas)
     }
 
     /// The size scan has found something expired in the shard.

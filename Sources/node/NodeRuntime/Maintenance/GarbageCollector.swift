@@ -40,8 +40,7 @@ final class GarbageCollector {
             do throws(DatabaseError) {
                 if let range = try rest.collectGarbage() {
                     rest.disk.reclaim(
-                        range, of: rest.engineKind,
-                        isAbandoned: !isBackupRecovering())
+                        range, of: rest.engineKind, isAbandoned: !isBackupRecovering())
                 }
             } catch {
                 rest.disk.report(error)

@@ -21,8 +21,7 @@ final class PageSweep {
     private var isScheduled = false
 
     init(_ context: NodeContext, replicas: any ReplicaLookup) {
-        self.context = context
-        self.replicas = replicas
+        (self.context, self.replicas) = (context, replicas)
     }
 
     func step() {

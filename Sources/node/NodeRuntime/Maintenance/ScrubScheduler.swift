@@ -25,8 +25,7 @@ final class ScrubScheduler {
     private var notBefore: [Int: Instant] = [:]
 
     init(_ context: NodeContext, disks: [Disk]) {
-        self.context = context
-        self.disks = disks
+        (self.context, self.disks) = (context, disks)
     }
 
     /// Called every second.

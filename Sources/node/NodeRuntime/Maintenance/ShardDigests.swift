@@ -151,8 +151,7 @@ final class ShardDigests {
     private var made: [(digest: ShardDigest, until: Instant)] = []
 
     init(_ context: NodeContext, replicas: any ReplicaLookup) {
-        self.context = context
-        self.replicas = replicas
+        (self.context, self.replicas) = (context, replicas)
     }
 
     /// Stops reading the shard. A finished digest stays.
@@ -250,8 +249,7 @@ final class ShardDigests {
     /// Nil when the digest is not wanted any more.
     private func replica(for job: ShardDigestScan) -> (any HostedReplica)? {
         let shard = job.owned.shard
-        let replica = replica(
-            job.replica, of: job.group, with: shard.id, shard.epoch)
+        let replica = replica(job.replica, of: job.group, with: shard.id, shard.epoch)
         let isNewest = jobs.contains { $0 === job }
         return replica?.isFailed == false && isNewest ? replica : nil
     }

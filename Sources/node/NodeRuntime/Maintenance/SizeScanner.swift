@@ -21,9 +21,7 @@ final class SizeScanner {
     private var busy: Set<GroupID> = []
 
     init(_ context: NodeContext, replicas: any ReplicaLookup, expiries: ExpirySweep) {
-        self.context = context
-        self.replicas = replicas
-        self.expiries = expiries
+        (self.context, self.replicas, self.expiries) = (context, replicas, expiries)
     }
 
     private func record(_ report: ShardReport) {

@@ -272,12 +272,12 @@ final class ProgramQueue {
         let sent = result.replies.reduce(0) { $0 + $1.count }
         for key in output.keys {
             key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
-                replica.count(
+                replica.counter.count(
                     owned, routedKey: routedKey, isWrite: job.code.isWrite,
                     bytes: job.program.commands.count / share, job.waiter)
             }
         }
-        replica.countResponse(bytes: sent, owned, job.waiter)
+        replica.counter.countResponse(bytes: sent, owned, job.waiter)
         node.costs.load.add(bytes: sent, to: owned, group: replica.group)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })

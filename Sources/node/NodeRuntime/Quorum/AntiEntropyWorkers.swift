@@ -60,9 +60,7 @@ final class AntiEntropyWorkers {
     private var reviewAt = Instant.origin
 
     init(_ context: NodeContext, replicas: GroupReplicas, sizes: SizeScanner) {
-        self.context = context
-        self.replicas = replicas
-        self.sizes = sizes
+        (self.context, self.replicas, self.sizes) = (context, replicas, sizes)
     }
 
     func tick() {
@@ -99,7 +97,7 @@ final class AntiEntropyWorkers {
     /// Another node looks after the shard.
     func didHear(of held: HeldRange, from peer: NodeID) {
         if isAssigned(held.shard.id),
-            let rival = held.placement.owners.first(where: { nodeOf(of: $0, held) == peer }),
+            let rival = held.placement.owners.first(where: { node(of: $0, held) == peer }),
             !held.placement.worker(held.core.id, yieldsTo: rival, at: context.level)
         {
             return
@@ -176,7 +174,7 @@ final class AntiEntropyWorkers {
         }
         let away = held.placement.members.filter { member in
             guard member != replica.id else { return false }
-            return nodeOf(of: member, held).map { lost.contains($0) || !context.peers.isOpen($0) }
+            return node(of: member, held).map { lost.contains($0) || !context.peers.isOpen($0) }
                 ?? true
         }
         kept.update(shard) { entry in
@@ -208,7 +206,7 @@ final class AntiEntropyWorkers {
                 sent[lastNumber] = Sent(shard: shard, number: request.number, at: context.now)
                 request.number = lastNumber
                 let held = kept[shard].flatMap { replicas[owner: $0.replica]?.store.ranges?[shard] }
-                send(request, held.flatMap { nodeOf(of: request.replica, $0) })
+                send(request, held.flatMap { node(of: request.replica, $0) })
             case .delivered: context.metrics.hintsDelivered.increment()
             case .repaired: context.metrics.rangesRepaired.increment()
             case .filled, .compared: context.metrics.rangeRounds.increment()
@@ -270,12 +268,12 @@ final class AntiEntropyWorkers {
     /// No owner that stands before this node's is up, as far as it knows.
     private func isFirst(_ held: HeldRange) -> Bool {
         held.placement.runsAntiEntropy(held.core.id, at: context.level) {
-            nodeOf(of: $0, held).map(context.peers.isOpen) ?? false
+            node(of: $0, held).map(context.peers.isOpen) ?? false
         }
     }
 
     /// Where a replica of the shard is. Those of another group may have it too while it moves.
-    private func nodeOf(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
+    private func node(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
         func place(in group: Group) -> NodeID? {
             group.placements.first { $0.replica == replica }?.node
         }

@@ -49,9 +49,7 @@ final class QuorumRestores {
     private var lastNumber = QuorumRestores.firstNumber
 
     init(_ context: NodeContext, replicas: GroupReplicas, archiveReads: ArchiveReads) {
-        self.context = context
-        self.replicas = replicas
-        self.archiveReads = archiveReads
+        (self.context, self.replicas, self.archiveReads) = (context, replicas, archiveReads)
     }
 
     /// `NodeCommand.Action.refill`.
@@ -179,8 +177,7 @@ final class QuorumRestores {
             lastNumber += 1
             sent[lastNumber] = Sent(
                 shard: held.shard.id, start: progress.cursor, replica: owner,
-                epoch: held.placement.epoch,
-                at: context.now)
+                epoch: held.placement.epoch, at: context.now)
             sendRequest(
                 QuorumRequest(
                     number: lastNumber, replica: owner, shard: held.shard.id,

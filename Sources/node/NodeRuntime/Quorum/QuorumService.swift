@@ -60,8 +60,7 @@ final class QuorumService {
     /// applied, and so durable.
     func receive(_ request: QuorumRequest, for requester: RangeRequester) {
         guard let replica = replicas[owner: request.replica], !replica.isFailed,
-            replica.core.canPropose,
-            !context.refusesRequests, !isBusy(requester)
+            replica.core.canPropose, !context.refusesRequests, !isBusy(requester)
         else { return answer(requester, request.number, .none, .key(.notTaken)) }
         let held = replica.store.ranges?[request.shard]
         if case .node(let peer) = requester, let held {
@@ -120,7 +119,7 @@ final class QuorumService {
         guard let owned = replica.store.state.shards[request.shard] else { return }
         func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
             key.withUnsafeBytes {
-                replica.count(
+                replica.counter.count(
                     owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes, .noOne)
             }
         }
@@ -130,7 +129,7 @@ final class QuorumService {
         where antiEntropy.isAssigned(request.shard):
             count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
         case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
-        case .page: replica.countList([owned], from: [], .noOne)
+        case .page: replica.counter.countList([owned], from: [], .noOne)
         default: break
         }
     }
@@ -164,8 +163,7 @@ final class QuorumService {
             let held = replica.store.ranges?[request.shard]
         else { return }
         // It is asked again each second until one is answered: a scan for each would never catch up.
-        let question = Count(
-            replica: replica.id, shard: request.shard, compared: compared)
+        let question = Count(replica: replica.id, shard: request.shard, compared: compared)
         guard counts.insert(question).inserted else { return }
         count(compared, of: held, in: replica) { [unowned self] parts in
             counts.remove(question)

@@ -19,8 +19,7 @@ extension GroupReplica {
         }
         let answers = requests.takeAlone(
             through: core.stored, committed: core.commit,
-            lagMax: node.context.limits.tuning.leaseDuration,
-            at: now
+            lagMax: node.context.limits.tuning.leaseDuration, at: now
         )
         for (waiter, sequencer) in answers {
             node.responder.answer(waiter, flags: .byLeader, sequencer: sequencer)

@@ -40,7 +40,7 @@ extension GroupReplica {
         let isWide = ListMerge.rangeCount(of: parts) > Self.loopRangesMax
         if overlays == nil {
             guard !isWide || disk.widePages < Self.widePagesMax else { return false }
-            countList(parts, from: request.from, waiter)
+            counter.countList(parts, from: request.from, waiter)
             if !store.imports.isEmpty, try holds(operation, request, parts, waiter: waiter) {
                 return true
             }
@@ -70,7 +70,7 @@ extension GroupReplica {
     ) throws(DatabaseError) -> Bool {
         if overlays == nil {
             guard disk.widePages < Self.widePagesMax else { return false }
-            countList(all, from: request.from, waiter)
+            counter.countList(all, from: request.from, waiter)
         }
         let parts = CountPage.remaining(all, from: request.from)
         if parts.first?.isImporting == true {

@@ -42,8 +42,8 @@ extension GroupReplica {
         }
         for (look, subject) in zip(looks, subjects) {
             let owned = try store.locate(look)
-            count(look, owned, waiter)
-            countResponse(bytes: subject.presentBytes, owned, waiter)
+            counter.count(look, owned, waiter)
+            counter.countResponse(bytes: subject.presentBytes, owned, waiter)
             node.costs.load.add(
                 bytes: subject.presentBytes, to: owned, group: group, routedKey: store.key.routedKey
             )

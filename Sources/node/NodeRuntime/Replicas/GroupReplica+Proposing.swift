@@ -47,7 +47,7 @@ extension GroupReplica {
 
     /// Gives the turn's batches to the core. Their sequencers are issued here, in log order.
     func propose() {
-        defer { unchargedWrites.removeAll() }
+        defer { counter.unchargedWrites.removeAll() }
         guard requests.hasUnlogged || programs.hasWaiting else { return }
         // Each turn gets a timestamp of its own, also while the wall clock is behind. A database is restored to
         // the end of a timestamp, which then includes no later turn.
@@ -74,7 +74,7 @@ extension GroupReplica {
             writes += Int(count)
         }
         node.costs.charge(
-            unchargedWrites, entries: payloads, writes: writes,
+            counter.unchargedWrites, entries: payloads, writes: writes,
             followers: max(0, core.membership.voters.count - 1))
         step(.propose(payloads))
     }
@@ -83,7 +83,7 @@ extension GroupReplica {
 
     /// None of the queued writes was logged: the router may repeat them.
     func refusePending() {
-        unchargedWrites.removeAll()
+        counter.unchargedWrites.removeAll()
         for batch in requests.removeUnlogged() { refuse(batch) }
         abandonTransactions()
         programs.abandon()

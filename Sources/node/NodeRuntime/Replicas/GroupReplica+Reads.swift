@@ -40,7 +40,7 @@ extension GroupReplica {
             guard node.sessions[waiter]?.isBusy(for: presentBytes) != true else {
                 return .comesAgain
             }
-            countResponse(bytes: presentBytes, owned, waiter)
+            counter.countResponse(bytes: presentBytes, owned, waiter)
             node.costs.load.add(
                 bytes: presentBytes, to: owned, group: group, routedKey: store.key.routedKey)
             let place: RequestQueue.ReadPlace =

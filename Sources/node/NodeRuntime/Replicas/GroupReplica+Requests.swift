@@ -46,7 +46,8 @@ extension GroupReplica {
         } else {
             // A program is counted when it runs, which is after its frame was timed.
             if let owned = store.state.shards[operation.shard] {
-                node.costs.addToBatch(costRequest(owned, waiter), bytes: operation.value.count)
+                node.costs.addToBatch(
+                    counter.costRequest(owned, waiter), bytes: operation.value.count)
             }
             do throws(DatabaseError) { try programs.admit(operation, waiter) } catch {
                 refuse(waiter, error)
@@ -83,7 +84,7 @@ extension GroupReplica {
         case .now(let owned):
             do throws(DatabaseError) {
                 guard try takeRead(operation, owned, waiter, isOrdered: false) else { return false }
-                count(operation, owned, waiter)
+                counter.count(operation, owned, waiter)
             } catch {
                 refuse(waiter, error)
             }
@@ -142,7 +143,7 @@ extension GroupReplica {
         }
         var isTaken = try waitsForFormerOwner(operation, owned, waiter)
         if !isTaken { isTaken = try takePlace(operation, owned, waiter) }
-        if isTaken { count(operation, owned, waiter) }
+        if isTaken { counter.count(operation, owned, waiter) }
         return isTaken
     }
 

@@ -74,7 +74,7 @@ extension GroupReplica {
             var payload = ByteWriter(reserving: 8 + (value?.count ?? 0))
             payload.write(age.count)
             if let value { payload.writeRaw(value) }
-            countResponse(bytes: value?.count ?? 0, owned, waiter)
+            counter.countResponse(bytes: value?.count ?? 0, owned, waiter)
             if isLeader, let value {
                 node.costs.load.add(
                     bytes: value.count, to: owned, group: group, routedKey: store.key.routedKey)
@@ -91,11 +91,11 @@ extension GroupReplica {
         context.metrics.gets.increment()
         if isLeader {
             // It has less time for others, whatever it is asked for.
-            count(operation, owned, waiter)
+            counter.count(operation, owned, waiter)
         } else {
             node.costs.tableLoads.add(
                 to: owned.shard.table, operations: 1, records: 1, received: operation.key.count)
-            node.costs.addToBatch(costRequest(owned, waiter), bytes: operation.key.count)
+            node.costs.addToBatch(counter.costRequest(owned, waiter), bytes: operation.key.count)
         }
         return true
     }

@@ -61,7 +61,7 @@ extension GroupReplica {
             try log(bytes, subjects + programKeys, waiter, recordCount: transaction.recordCount)
         }
         guard isTaken else { return false }
-        for one in transaction.operations { count(one, try store.locate(one), waiter) }
+        for one in transaction.operations { counter.count(one, try store.locate(one), waiter) }
         return true
     }
 

@@ -76,7 +76,7 @@ final class GroupReplica: HostedReplica {
     var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
     var conversions = PendingConversions()
     /// Shards that this leader is taking over from other groups.
-    @exclusivity(unchecked) var copies: ShardCopies
+    @exclusivity(unchecked) var copies = ShardCopies()
     let importProgress: ImportProgress
     private(set) lazy var shardTransfers: ShardTransfers = ShardTransfers(
         self,
@@ -94,11 +94,7 @@ final class GroupReplica: HostedReplica {
     private(set) lazy var handovers: Handovers = Handovers(self, context, snapshots: snapshots) {
         [replicas = node.replicas] in replicas[$0]?.handovers
     }
-    /// Requests of routers that were taken in here, ever since this object began.
-    @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
-    @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
-    /// The requests that pay for this turn's log entries.
-    @exclusivity(unchecked) var unchargedWrites = CostBatch()
+    let counter: RequestCounter
     /// Who waits for a change of membership, by the token given to the core.
     var membershipWaiters: [UInt64: Waiter] = [:]
     /// Until then a leader is not answered whose entries were unwanted.
@@ -116,14 +112,13 @@ final class GroupReplica: HostedReplica {
         self.store = store
         group = store.group
         id = store.replica
-        copies = ShardCopies()
+        counter = RequestCounter(of: store, costs: node.costs)
         settledWrites = SettledWrites(isWhole: store.state.applied == LogPosition())
         clock = SequencerClock(node: node.context.cluster.node)
         clock.observe(store.state.floor)
         core = Replica(
             group: group, id: id, tuning: node.context.limits.tuning, restored: restored,
-            seed: seed,
-            now: now)
+            seed: seed, now: now)
     }
 
     var isLeader: Bool { core.role == .leader }
@@ -137,69 +132,6 @@ final class GroupReplica: HostedReplica {
 
     /// A request may wait for what is committed to be applied here. Other replicas let it wait on purpose.
     var isAwaited: Bool { isLeader || hasLoggedRequests }
-
-    /// Counts a request for one record; `store.key` holds its key. What is carried out again
-    /// after it waited for the former owner was counted before, but is logged only now.
-    func count(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter) {
-        let (isWrite, bytes) = (operation.code.isWrite, operation.key.count + operation.value.count)
-        if !operation.flags.contains(.previousImported) {
-            count(owned, routedKey: store.key.routedKey, isWrite: isWrite, bytes: bytes, waiter)
-        } else if isWrite, node.costs.isMeasuring {
-            unchargedWrites.add(costRequest(owned, waiter), bytes: bytes)
-        }
-    }
-
-    func count(
-        _ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int,
-        _ waiter: Waiter
-    ) {
-        let (node, costs, request) = (node, node.costs, costRequest(owned, waiter))
-        if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
-        node.costs.tableLoads.add(
-            to: owned.shard.table, operations: 1, records: 1, received: bytes,
-            nodeTime: costs.count(NodeTime(isWrite: isWrite, bytes: bytes), isQuorum: !isLed))
-        costs.addToBatch(request, bytes: bytes)
-        if isWrite, costs.isMeasuring, isLed { unchargedWrites.add(request, bytes: bytes) }
-        node.costs.load.count(
-            owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
-    }
-
-    func count(_ reads: ReadTally) {
-        for run in reads.runs {
-            admittedReads += UInt64(run.count)
-            node.costs.tableLoads.add(
-                to: run.table, operations: UInt64(run.count), records: run.count,
-                received: run.receivedBytes, sent: run.sentBytes,
-                nodeTime: node.costs.count(
-                    NodeTime(
-                        reads: UInt64(run.count),
-                        bytesRead: UInt64(run.receivedBytes + run.sentBytes))))
-        }
-        node.costs.load.count(reads, group: group)
-    }
-
-    /// Counts one page of a list.
-    func countList(_ parts: [OwnedShard], from: Bytes, _ waiter: Waiter) {
-        admittedReads += 1
-        if let first = parts.first {
-            let time = node.costs.count(NodeTime(isWrite: false, bytes: 0), isQuorum: !isLed)
-            node.costs.tableLoads.add(to: first.shard.table, operations: 1, nodeTime: time)
-            node.costs.addToBatch(costRequest(first, waiter), bytes: 0)
-        }
-        node.costs.load.countList(parts, group: group, from: from)
-    }
-
-    /// Counts the size of a response for its table, and for its share of the batch.
-    func countResponse(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
-        let (node, costs) = (node, node.costs)
-        let time = costs.count(NodeTime(bytesRead: UInt64(bytes)))
-        node.costs.tableLoads.add(to: owned.shard.table, sent: bytes, nodeTime: time)
-        costs.addToBatch(costRequest(owned, waiter), operations: 0, bytes: bytes)
-    }
-
-    func costRequest(_ owned: OwnedShard, _ waiter: Waiter) -> CostBatch.Request {
-        CostBatch.Request(waiter, group: group, shard: owned.shard.id, table: owned.shard.table)
-    }
 
     // MARK: Events
 

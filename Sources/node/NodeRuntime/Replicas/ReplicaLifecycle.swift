@@ -32,15 +32,9 @@ final class ReplicaLifecycle {
         observer: (any NodeObserver)?,
         makeReplica: @escaping (Disk, ReplicaStore, RestoredState) -> GroupReplica
     ) {
-        self.context = context
-        self.replicas = replicas
-        self.disks = disks
-        self.changes = changes
-        self.garbage = garbage
-        self.backup = backup
-        self.controllers = controllers
-        self.observer = observer
-        self.makeReplica = makeReplica
+        (self.context, self.replicas, self.disks) = (context, replicas, disks)
+        (self.changes, self.garbage, self.backup) = (changes, garbage, backup)
+        (self.controllers, self.observer, self.makeReplica) = (controllers, observer, makeReplica)
     }
 
     // MARK: Creating

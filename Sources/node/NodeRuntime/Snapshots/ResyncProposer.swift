@@ -14,8 +14,7 @@ final class ResyncProposer {
     private var notBefore = Instant.origin
 
     init(_ replica: any HostedReplica, _ context: NodeContext) {
-        self.replica = replica
-        self.context = context
+        (self.replica, self.context) = (replica, context)
     }
 
     private var isDue: Bool { replica.store.isSuspect && replica.mayCopy }

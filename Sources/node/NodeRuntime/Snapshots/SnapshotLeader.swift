@@ -28,10 +28,7 @@ final class SnapshotLeader {
         _ replica: any SnapshotSending, _ context: NodeContext, sizes: SizeScanner,
         notices: any SnapshotNoticeSender
     ) {
-        self.replica = replica
-        self.context = context
-        self.sizes = sizes
-        self.notices = notices
+        (self.replica, self.context, self.sizes, self.notices) = (replica, context, sizes, notices)
     }
 
     var count: Int { orders.count }
@@ -67,8 +64,7 @@ final class SnapshotLeader {
         lease.leader = replica.id
         update(&lease, for: target)
         let isAdmitted = turns.admit(
-            target, in: replica.core.membership, hasMajority: lease.hasMajority,
-            now: context.now)
+            target, in: replica.core.membership, hasMajority: lease.hasMajority, now: context.now)
         if isAdmitted { replica.step(.snapshotRequested(by: target)) }
     }
 

@@ -52,8 +52,7 @@ final class SnapshotSource {
 
     func open(_ query: SnapshotQuery) throws(DatabaseError) -> any BlockSource {
         keepJournal(after: .none, for: query.target)
-        let view = try StoreView.answering(
-            query, from: store, kept: kept[query.target]?.view)
+        let view = try StoreView.answering(query, from: store, kept: kept[query.target]?.view)
         kept[query.target] = query.progress.isSettling ? (view, context.now) : nil
         return Pull(
             view: view, query: query, revocation: revocation,

@@ -23,9 +23,7 @@ final class SnapshotSpace {
         _ replica: any SnapshotReceiving, _ context: NodeContext,
         otherClaims: @escaping () -> [UInt64]
     ) {
-        self.replica = replica
-        self.context = context
-        self.otherClaims = otherClaims
+        (self.replica, self.context, self.otherClaims) = (replica, context, otherClaims)
     }
 
     /// While the copy does not fit.

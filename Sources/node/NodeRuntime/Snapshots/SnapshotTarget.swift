@@ -37,11 +37,8 @@ final class SnapshotTarget {
         _ replica: any SnapshotReceiving, _ context: NodeContext, transfers: Transfers,
         notices: any SnapshotNoticeSender, space: SnapshotSpace
     ) {
-        self.space = space
-        self.replica = replica
-        self.context = context
-        self.transfers = transfers
-        self.notices = notices
+        (self.space, self.replica, self.context) = (space, replica, context)
+        (self.transfers, self.notices) = (transfers, notices)
     }
 
     var isIdle: Bool { copy == nil && order.current == nil }
@@ -154,8 +151,7 @@ final class SnapshotTarget {
         let logged = replica.needsResync && last.term == lease.term ? last.index : .none
         return SnapshotCopy.Allowance(
             term: lease.term, floor: max(lease.floor, logged), sources: sources,
-            avoidsLeader: !isVoter && !trusted.contains(leader),
-            snapshotCount: space.snapshotCount)
+            avoidsLeader: !isVoter && !trusted.contains(leader), snapshotCount: space.snapshotCount)
     }
 
     func tick(_ now: Instant) {

@@ -32,9 +32,7 @@ final class KeySizeReporter {
     private(set) var report = KeySizeReport()
 
     init(_ context: NodeContext, replicas: any ReplicaLookup, sizes: SizeScanner) {
-        self.context = context
-        self.replicas = replicas
-        self.sizes = sizes
+        (self.context, self.replicas, self.sizes) = (context, replicas, sizes)
     }
 
     /// Call after `SizeScanner.tick`, which makes each `StoreSizes` track its current shards.

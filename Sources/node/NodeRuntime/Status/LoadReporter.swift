@@ -18,17 +18,14 @@ final class LoadReporter {
         _ context: NodeContext, replicas: GroupReplicas, costs: RequestCosts,
         vitals: any VitalsSource
     ) {
-        self.context = context
-        self.replicas = replicas
-        self.costs = costs
-        self.vitals = vitals
+        (self.context, self.replicas, self.costs, self.vitals) = (context, replicas, costs, vitals)
     }
 
     /// The totals of the groups that are led here, or have no leader, in order of their ids.
     var groupTotals: [LoadMeter.GroupTotals] {
         replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
-                group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites,
+                group: $0.group, reads: $0.counter.admittedReads, writes: $0.counter.admittedWrites,
                 isMeasured: costs.isMeasuring && $0.isLed)
         }
     }

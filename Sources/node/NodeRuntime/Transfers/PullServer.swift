@@ -37,9 +37,7 @@ final class PullServer {
         _ context: NodeContext, replicas: any ReplicaLookup,
         endpoint: @escaping (GroupID, TransferKind) -> (any TransferEndpoint)?
     ) {
-        self.context = context
-        self.replicas = replicas
-        self.endpoint = endpoint
+        (self.context, self.replicas, self.endpoint) = (context, replicas, endpoint)
     }
 
     func serve(_ request: PullRequest, for requester: NodeID, on connection: RPCConnection) {

@@ -15,9 +15,7 @@ final class StrainExchange {
     private var peers = PeerStrains()
 
     init(_ context: NodeContext, replicas: any ReplicaLookup, disks: [Disk]) {
-        self.context = context
-        self.replicas = replicas
-        self.disks = disks
+        (self.context, self.replicas, self.disks) = (context, replicas, disks)
     }
 
     /// Called every `LatencyWindow.slice`.

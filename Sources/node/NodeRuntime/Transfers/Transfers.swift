@@ -34,8 +34,7 @@ final class Transfers {
         _ context: NodeContext, replicas: any ReplicaLookup,
         endpoint: @escaping (GroupID, TransferKind) -> (any TransferEndpoint)?
     ) {
-        self.context = context
-        self.endpoint = endpoint
+        (self.context, self.endpoint) = (context, endpoint)
         server = PullServer(context, replicas: replicas, endpoint: endpoint)
     }
 

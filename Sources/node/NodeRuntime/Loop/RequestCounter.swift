@@ -1,0 +1,85 @@
+// The accounting of one replica's requests.
+
+import KVBase
+import NodeCore
+import ShardCore
+
+/// Counts the requests that a replica admits, and attributes them to their group, shard and table.
+final class RequestCounter {
+    /// These two are cumulative.
+    @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
+    @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
+    /// The requests that pay for this turn's log entries.
+    @exclusivity(unchecked) var unchargedWrites = CostBatch()
+    private let store: ReplicaStore
+    private let group: GroupID
+    private let isLed: Bool
+    private let costs: RequestCosts
+
+    init(of store: ReplicaStore, costs: RequestCosts) {
+        (self.store, self.costs) = (store, costs)
+        (group, isLed) = (store.group, store.ranges == nil)
+    }
+
+    /// Counts a request for one record; `store.key` holds its key. What is carried out again
+    /// after it waited for the former owner was counted before, but is logged only now.
+    func count(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter) {
+        let (isWrite, bytes) = (operation.code.isWrite, operation.key.count + operation.value.count)
+        if !operation.flags.contains(.previousImported) {
+            count(owned, routedKey: store.key.routedKey, isWrite: isWrite, bytes: bytes, waiter)
+        } else if isWrite, costs.isMeasuring {
+            unchargedWrites.add(costRequest(owned, waiter), bytes: bytes)
+        }
+    }
+
+    func count(
+        _ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int,
+        _ waiter: Waiter
+    ) {
+        let request = costRequest(owned, waiter)
+        if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
+        costs.tableLoads.add(
+            to: owned.shard.table, operations: 1, records: 1, received: bytes,
+            nodeTime: costs.count(NodeTime(isWrite: isWrite, bytes: bytes), isQuorum: !isLed))
+        costs.addToBatch(request, bytes: bytes)
+        if isWrite, costs.isMeasuring, isLed { unchargedWrites.add(request, bytes: bytes) }
+        costs.load.count(owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
+    }
+
+    func count(_ reads: ReadTally) {
+        for run in reads.runs {
+            admittedReads += UInt64(run.count)
+            costs.tableLoads.add(
+                to: run.table, operations: UInt64(run.count), records: run.count,
+                received: run.receivedBytes, sent: run.sentBytes,
+                nodeTime: costs.count(
+                    NodeTime(
+                        reads: UInt64(run.count),
+                        bytesRead: UInt64(run.receivedBytes + run.sentBytes))))
+        }
+        costs.load.count(reads, group: group)
+    }
+
+    /// Counts one page of a list.
+    func countList(_ parts: [OwnedShard], from: Bytes, _ waiter: Waiter) {
+        admittedReads += 1
+        if let first = parts.first {
+            let time = costs.count(NodeTime(isWrite: false, bytes: 0), isQuorum: !isLed)
+            costs.tableLoads.add(to: first.shard.table, operations: 1, nodeTime: time)
+            costs.addToBatch(costRequest(first, waiter), bytes: 0)
+        }
+        costs.load.countList(parts, group: group, from: from)
+    }
+
+    /// Counts the size of a response for its table, and for its share of the batch.
+    func countResponse(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
+        let time = costs.count(NodeTime(bytesRead: UInt64(bytes)))
+        costs.tableLoads.add(to: owned.shard.table, sent: bytes, nodeTime: time)
+        costs.addToBatch(costRequest(owned, waiter), operations: 0, bytes: bytes)
+    }
+
+    func costRequest(_ owned: OwnedShard, _ waiter: Waiter) -> CostBatch.Request {
+        CostBatch.Request(waiter, group: group, shard: owned.shard.id, table: owned.shard.table)
+    }
+
+}
