@@ -1,4 +1,4 @@
-// What this node knows of the cluster by itself, for whoever rebuilds the map.
+// What this node knows of the cluster by itself, for a tool that rebuilds the map.
 
 import KVBase
 import NodeCore
@@ -11,22 +11,22 @@ import WireProtocol
 
 extension NodeServer {
     /// Answers `holdingsRequest`: the head, then each replica, then an empty frame.
-    func tellHoldings(to connection: RPCConnection) {
-        let known = cluster.book
-        // As the controllers told everybody, or as the one who asks reached this node.
-        let told = known.nodes.first { $0.id == cluster.node }?.rpcAddress
+    func sendHoldings(to connection: RPCConnection) {
+        let known = context.cluster.book
+        // Prefer the address in the cluster map to the one at which the caller reached this node.
+        let told = known.nodes.first { $0.id == context.cluster.node }?.rpcAddress
         let host = told.flatMap { try? SocketAddress.parse($0) }?.host
         let registered = registration(reachedAt: host ?? connection.localAddress?.host)
         var head = NodeHoldings(
-            cluster: cluster.identity.cluster,
+            cluster: context.cluster.identity.cluster,
             node: Node(
-                id: cluster.node, name: registered.name, rpcAddress: registered.rpcAddress,
+                id: context.cluster.node, name: registered.name, rpcAddress: registered.rpcAddress,
                 adminAddress: registered.adminAddress, zone: registered.zone,
                 isSpare: registered.isSpare, diskCount: UInt8(registered.diskPaths.count)),
             controllerTerm: controllers.term, isControlled: controllers.isRegistered,
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
-            groups: Array(cluster.map.groups.elements))
-        // Tools of lower levels take no more than they know.
+            groups: Array(context.cluster.map.groups.elements))
+        // Tools of lower format versions take no more than they know.
         let levels = connection.peer?.levels ?? .first
         if keyring.state.number > 0, levels.highest >= FormatVersion.authentication.rawValue {
             var writer = ByteWriter()

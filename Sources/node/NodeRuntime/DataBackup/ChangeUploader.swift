@@ -25,7 +25,7 @@ final class ChangeUploader: Sendable {
         var neededLog: [GroupID: LogPosition] = [:]
         /// `ChangeTap.progress`.
         var progress: [BackupProgress] = []
-        /// When the keeper saw to it last.
+        /// When the uploader saw to it last.
         var time = Instant.origin
     }
 
@@ -37,10 +37,10 @@ final class ChangeUploader: Sendable {
 
     private struct State {
         var tap: ChangeTap
-        /// Of the last tick.
+        /// The time of the last tick.
         var now: Instant
         var relievedAt = Instant.origin
-        /// Of `ChangeTap.neededLog`.
+        /// The latest result of `ChangeTap.neededLog`.
         var neededLog: [GroupID: LogPosition] = [:]
         var settledAt = Instant.origin
         /// Taken since then.
@@ -53,9 +53,9 @@ final class ChangeUploader: Sendable {
 
     /// With so much on its way from the loop no burst of writes is lost, and a small machine has room for it.
     private static let deliveriesMin = 64 << 20
-    /// For so long the logs wait for a keeper whose disk does not answer.
+    /// For so long the logs wait for an uploader whose disk does not answer.
     private static let silenceMax = Nanoseconds.seconds(120)
-    private static let upkeepInterval = Nanoseconds.seconds(1)
+    private static let maintenanceInterval = Nanoseconds.seconds(1)
     private static let settleInterval = Nanoseconds.seconds(10)
     /// With so much it does not wait: a start reads all of the log that was not let go.
     private static let settleBytes = 64 << 20
@@ -65,7 +65,7 @@ final class ChangeUploader: Sendable {
     private let spool: ChangeSpool
     private let metrics: NodeMetrics
     private let log: ComponentLog
-    /// Belongs to `thread`: nobody waits for the lock.
+    /// Belongs to `thread`, so the lock is never contended.
     private let state: Mutex<State>
     private let outlook: Mutex<Outlook>
     private let thread: WorkerThread
@@ -128,7 +128,7 @@ final class ChangeUploader: Sendable {
             isTicking.store(false, ordering: .relaxed)
             state.now = now
             send(&state)
-            guard now - state.relievedAt >= Self.upkeepInterval else { return }
+            guard now - state.relievedAt >= Self.maintenanceInterval else { return }
             state.relievedAt = now
             relieve(&state)
             if now - state.settledAt >= Self.settleInterval
@@ -156,7 +156,7 @@ final class ChangeUploader: Sendable {
 
     func forget(_ group: GroupID) { edit { $0.tap.forget(group) } }
 
-    /// Of groups that are not named nobody has looked: that counts as one.
+    /// A group that is not listed has not been examined yet, and counts as having one page due.
     func setPagesDue(_ due: [GroupID: UInt32]) { edit { $0.pagesDue = due } }
 
     private func edit(_ body: @escaping @Sendable (inout State) -> Void) {
@@ -193,7 +193,7 @@ final class ChangeUploader: Sendable {
             metrics.backupFailures.increment()
             return error.message
         }
-        for part in shipment.parts { ledger.note(part.run, part.changes) }
+        for part in shipment.parts { ledger.record(part.run, part.changes) }
         return nil
     }
 
@@ -272,14 +272,14 @@ final class ChangeUploader: Sendable {
     }
 
     private func noteStored(_ tap: ChangeTap) throws(DatabaseError) {
-        try spool.note(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
+        try spool.record(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
     }
 
     private func look(_ state: inout State) {
         if state.tap.takeHasJoined() { settle(&state) }
         var report = state.tap.report(state.problem, at: state.now)
-        for place in report.duties.indices {
-            report.duties[place].pagesDue = state.pagesDue[report.duties[place].group] ?? 1
+        for index in report.duties.indices {
+            report.duties[index].pagesDue = state.pagesDue[report.duties[index].group] ?? 1
         }
         let outlook = Outlook(
             report: report,
@@ -337,7 +337,7 @@ final class ChangeUploader: Sendable {
                         ChangeTap.SpooledObject(number: number, bytes: bytes, runs: set.runs))
                 } catch {
                     warn(error)
-                    // Of another key it may be read at the next start.
+                    // An object that was encrypted with another key may be readable at the next start.
                     if error.fault == .damaged { spool.delete(number) }
                 }
             }

@@ -11,7 +11,7 @@ import ShardCore
 import SystemdSupport
 import Threads
 
-/// Looks what is due, reads it on the surveyor's thread, and stores it on a thread of its own, which may wait. Owned by the
+/// Looks what is due, reads it on the scanner's thread, and stores it on a thread of its own, which may wait. Owned by the
 /// loop.
 final class PageCopies {
     /// Between two looks that found nothing. A table that is created needs no page when that is stored by then.
@@ -20,12 +20,13 @@ final class PageCopies {
     private static let retryMin = Nanoseconds.seconds(1)
     private static let retryMax = Nanoseconds.seconds(60)
 
-    private unowned let node: NodeServer
-    private let keeper: ChangeUploader
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    private let uploader: ChangeUploader
     private let thread: WorkerThread
     private var isBusy = false
     /// Held here alone: no view of an engine may be left when that closes.
-    private var current: (reading: PageReading, replica: GroupReplica)?
+    private var current: (reading: PageReading, replica: any HostedReplica)?
     private var notBefore = Instant.origin
     private var failures = 0
     /// How many shards of each group have something to be copied.
@@ -33,29 +34,30 @@ final class PageCopies {
     /// Groups that got more to be copied since the last look began.
     private var renewed: Set<GroupID> = []
 
-    init(_ node: NodeServer, _ keeper: ChangeUploader) throws(DatabaseError) {
-        self.node = node
-        self.keeper = keeper
+    init(_ context: NodeContext, replicas: any ReplicaLookup, _ uploader: ChangeUploader)
+        throws(DatabaseError)
+    {
+        (self.context, self.replicas, self.uploader) = (context, replicas, uploader)
         thread = try WorkerThread(name: "backup-pages")
     }
 
     /// Called every second.
-    func goOn() {
-        guard !isBusy, node.now >= notBefore else { return }
+    func advance() {
+        guard !isBusy, context.now >= notBefore else { return }
         isBusy = true
         renewed = []
-        let demands = keeper.current.report.duties.compactMap { duty in
-            node.replica(backedUpAs: duty.group).map {
+        let demands = uploader.current.report.duties.compactMap { duty in
+            replicas.replica(backedUpAs: duty.group).map {
                 PageDemand(group: duty.group, shards: $0.store.backedUpShards, gap: duty.gap)
             }
         }
-        run { [keeper] () throws(DatabaseError) in
-            try keeper.ledger.next(demands) { (tables) throws(DatabaseError) in
-                try keeper.archive.pages(of: tables)
+        run { [uploader] () throws(DatabaseError) in
+            try uploader.ledger.next(demands) { (tables) throws(DatabaseError) in
+                try uploader.archive.pages(of: tables)
             }
         } then: { [unowned self] next in
             due = next.due
-            tellDue()
+            publishDue()
             guard let page = next.page else { return rest(renewed.isEmpty ? Self.restTime : .zero) }
             begin(page)
         }
@@ -64,28 +66,28 @@ final class PageCopies {
     /// What the backup has of these keys, if anything, does not lead to the present.
     func renew(_ range: KeyRange, of table: TableID, in group: GroupID) {
         renewed.insert(group)
-        tellDue()
-        thread.submit { [keeper] in keeper.ledger.renew(range, of: table, in: group) }
+        publishDue()
+        thread.submit { [uploader] in uploader.ledger.renew(range, of: table, in: group) }
         if !isBusy, failures == 0 { notBefore = .origin }
     }
 
     /// Controllers wait for it, so it must never be less than there is.
-    private func tellDue() {
+    private func publishDue() {
         var told = due
         for group in renewed { told[group] = max(told[group] ?? 0, 1) }
-        keeper.setPagesDue(told)
+        uploader.setPagesDue(told)
     }
 
     private func begin(_ due: DuePage) {
         let shard = due.owned.shard
-        guard let replica = node.replica(backedUpAs: due.group), !replica.isFailed,
+        guard let replica = replicas.replica(backedUpAs: due.group), !replica.isFailed,
             !replica.isInstallingSnapshot, replica.mark != .zero,
             replica.store.backedUpShards[shard.id] == due.owned
         else { return rest(.seconds(1)) }
         do throws(DatabaseError) {
             let reading = try PageReading(
-                due, from: replica.store, mark: replica.mark, into: keeper.archive,
-                at: node.versionTime / 1_000_000, bytesMax: node.limits.backupPageBytesMax)
+                due, from: replica.store, mark: replica.mark, into: uploader.archive,
+                at: context.versionTime / 1_000_000, bytesMax: context.limits.backupPageBytesMax)
             current = (reading, replica)
             requestSlice()
         } catch {
@@ -103,7 +105,7 @@ final class PageCopies {
 
     private func readSlice(bytesMax: Int) {
         guard let (reading, replica) = current else { return }
-        node.surveys.run(on: replica.disk.surveyor) {
+        context.jobs.run(on: replica.disk.scanner) {
             reading.readSlice(bytesMax: bytesMax)
         } then: { [unowned self] in
             // Only a slice that was read brings this about, and none is read beside it.
@@ -131,21 +133,21 @@ final class PageCopies {
     }
 
     private func store(_ object: Bytes, _ page: StoredPage) {
-        run { [keeper] () throws(DatabaseError) in
-            try keeper.archive.store.put(page.name, object)
-            keeper.ledger.add(page)
+        run { [uploader] () throws(DatabaseError) in
+            try uploader.archive.store.put(page.name, object)
+            uploader.ledger.add(page)
         } then: { [unowned self] _ in
-            node.metrics.backupPages.increment()
-            node.metrics.backupPageBytes.increment(by: page.bytes)
+            context.metrics.backupPages.increment()
+            context.metrics.backupPageBytes.increment(by: page.bytes)
             failures = 0
             rest(.zero)
-            goOn()
+            advance()
         }
     }
 
     private func rest(_ time: Nanoseconds) {
         isBusy = false
-        notBefore = node.now + time
+        notBefore = context.now + time
     }
 
     /// Has the thread do what may take its time, and goes on with what came of it.
@@ -153,7 +155,7 @@ final class PageCopies {
         _ job: @escaping @Sendable () throws(DatabaseError) -> Value,
         then body: @escaping (Value) -> Void
     ) {
-        node.surveys.fetch(on: thread) {
+        context.jobs.fetch(on: thread) {
             Result { () throws(DatabaseError) in try job() }
         } then: { [unowned self] outcome in
             switch outcome {
@@ -165,8 +167,7 @@ final class PageCopies {
 
     private func wait(for error: DatabaseError) {
         if failures == 0 {
-            node.log.warning(
-                "the base backup is delayed", [LogField("reason", error.message)])
+            context.log.warning("the base backup is delayed", [LogField("reason", error.message)])
         }
         rest(min(Self.retryMin * (1 << UInt64(min(failures, 6))), Self.retryMax))
         failures += 1

@@ -1,6 +1,6 @@
 // What an error of a disk means, told apart here alone, and how much room is left on it.
 //
-// Slow, full and exhausted pass by themselves and end nothing: whoever asked asks again, and the threads
+// Slow, full and exhausted pass by themselves and end nothing: the caller retries, and the threads
 // of log and engines wait. Only what does not pass ends a disk.
 
 import KVBase
@@ -22,7 +22,7 @@ extension Disk {
     }
 
     /// Why tables that are restored wait here, or nil.
-    var lackOfSpareRoom: String? {
+    var lackOfSpareSpace: String? {
         guard size.freeBytes < DiskSpace.spare(of: size.totalBytes) else { return nil }
         return
             "not enough disk space: the disk \(path) has \(size.freeBytes >> 20) MiB free,"

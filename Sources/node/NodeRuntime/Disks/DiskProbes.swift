@@ -64,7 +64,7 @@ final class DiskProbes {
         let read = read
         read.begin(at: now)
         worker.submit {
-            // What cannot be read is found by whoever needs it. Millions of deleted records are no slow disk.
+            // Read errors are left to requests and scrubs. Millions of deleted records are no slow disk.
             _ = try? view.scan(range, passing: ListMerge.deletedMax) { _, _ in false }
             view.release()
             read.end()
@@ -109,7 +109,7 @@ private final class ReadProbe: Sendable {
 extension NodeServer {
     /// One look at every disk. Leaders whose disk does not answer are given up here when no controller
     /// moves them.
-    func lookAtDisks() {
+    func probeDisks() {
         for disk in disks where disk.failure == nil {
             let wasSlow = disk.probes.isSlow
             let now = EventLoop.runningNow()
@@ -129,7 +129,7 @@ extension NodeServer {
                         LogField("log_ms", disk.probes.logDelay.count / 1_000_000),
                         LogField("engine_ms", disk.probes.engineDelay.count / 1_000_000),
                     ])
-                controllers.reportSoon()
+                context.reportSoon()
             }
             if disk.probes.logDelay >= DiskProbes.handOverAfter { fence(disk) }
         }
@@ -169,10 +169,10 @@ extension NodeServer {
         let store = replica.store
         let shards = store.state.shards.elements
         var range = StorageLayout.range(store.id)
-        let place = shards.isEmpty ? 0 : Int(random.below(UInt64(shards.count)))
+        let place = shards.isEmpty ? 0 : Int(context.random.below(UInt64(shards.count)))
         if let owned = shards.dropFirst(place).first {
             range = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
-            let deeper = range.start + [UInt8(truncatingIfNeeded: random.next())]
+            let deeper = range.start + [UInt8(truncatingIfNeeded: context.random.next())]
             if range.contains(deeper) { range.start = deeper }
         }
         return (try store.engine.snapshot(), range)

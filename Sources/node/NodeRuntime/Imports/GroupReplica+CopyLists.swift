@@ -24,32 +24,32 @@ extension GroupReplica {
                     ShardCopies.Page.Part(
                         request: ShardReadRequest(
                             source: source, target: group, shard: owned.shard.id,
-                            epoch: owned.shard.epoch, token: node.random.next(),
+                            epoch: owned.shard.epoch, token: context.random.next(),
                             from: range.start, to: range.end,
                             bytesMax: min(list.bytesMax, ShardCopies.pageBytesMax)),
-                        asked: node.now))
+                        asked: context.now))
             }
         }
         guard !asked.isEmpty else { return false }
         guard copies.pages.count < ShardCopies.waitingPagesMax else {
-            node.metrics.copyQueueFull.increment()
+            context.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
                 "too many list requests are waiting for shards that are being copied; retry later")
         }
         copies.pages.append(
             ShardCopies.Page(
-                operation, waiter, deadline: node.now + ShardCopies.operationWait, parts: asked))
+                operation, waiter, deadline: context.now + ShardCopies.operationWait, parts: asked))
         for part in asked { ask(part.request) }
         return true
     }
 
-    func receivePart(_ answer: ShardRecords, _ place: Int) {
-        guard let part = copies.pages[place].unanswered[answer.token],
-            isSound(answer, asked: copies.pages[place].parts[part].asked)
+    func receivePart(_ answer: ShardRecords, _ index: Int) {
+        guard let part = copies.pages[index].unanswered[answer.token],
+            isSound(answer, asked: copies.pages[index].parts[part].asked)
         else { return }
-        copies.pages[place].take(answer)
-        if copies.pages[place].unanswered.isEmpty { finish(copies.pages.remove(at: place)) }
+        copies.pages[index].take(answer)
+        if copies.pages[index].unanswered.isEmpty { finish(copies.pages.remove(at: index)) }
     }
 
     private func finish(_ page: ShardCopies.Page) {
@@ -66,7 +66,7 @@ extension GroupReplica {
     private func finishList(
         _ operation: ClientOperation, _ page: ShardCopies.Page
     ) throws(DatabaseError) {
-        guard core.canServeReads(at: node.now) else { return answerNotLeader(page.waiter) }
+        guard core.canServeReads(at: context.now) else { return answerNotLeader(page.waiter) }
         var overlays: [Bytes: ShardRecords] = [:]
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
         for part in page.parts where store.state.shards[part.request.shard]?.isImporting == true {
@@ -80,19 +80,19 @@ extension GroupReplica {
         let expired = copies.pages.filter { $0.deadline <= now }
         copies.pages.removeAll { $0.deadline <= now }
         for page in expired {
-            node.answer(
+            node.responder.answer(
                 page.waiter,
                 error: DatabaseError(
                     .unavailable, "the source group of a moving shard does not respond"))
         }
-        for place in copies.pages.indices {
-            for part in copies.pages[place].parts.indices
-            where copies.pages[place].parts[part].answer == nil
-                && now - copies.pages[place].parts[part].asked >= ShardCopies.answerWait
+        for index in copies.pages.indices {
+            for part in copies.pages[index].parts.indices
+            where copies.pages[index].parts[part].answer == nil
+                && now - copies.pages[index].parts[part].asked >= ShardCopies.answerWait
             {
-                copies.passOverReplica(asked: copies.pages[place].parts[part].asked, now: now)
-                copies.pages[place].parts[part].asked = now
-                ask(copies.pages[place].parts[part].request)
+                copies.passOverReplica(asked: copies.pages[index].parts[part].asked, now: now)
+                copies.pages[index].parts[part].asked = now
+                ask(copies.pages[index].parts[part].request)
             }
         }
     }

@@ -18,10 +18,10 @@ extension GroupReplica {
             return false
         }
         var needs: [(key: WaitingTransactions.Key, need: WaitingTransactions.Need)] = []
-        func note(_ need: WaitingTransactions.Need, in owned: OwnedShard) throws(DatabaseError) {
+        func require(_ need: WaitingTransactions.Need, in owned: OwnedShard) throws(DatabaseError) {
             guard case .importing(.group(let source), _, .some) = owned.phase else { return }
             // What was written here since need not wait behind questions to a silent former owner.
-            let version = node.now <= end ? try store.version(of: store.key.bytes) : nil
+            let version = context.now <= end ? try store.version(of: store.key.bytes) : nil
             guard !owned.isNewest(version, store.key.routedKey) else { return }
             let key = WaitingTransactions.Key(
                 shard: owned.shard.id, epoch: owned.shard.epoch, source: source,
@@ -29,18 +29,18 @@ extension GroupReplica {
             needs.append((key, need))
         }
         for one in transaction.operations {
-            try note(one.dependsOnPrevious ? .value : .nothing, in: store.locate(one))
+            try require(one.dependsOnPrevious ? .value : .nothing, in: store.locate(one))
         }
         for watched in transaction.watched {
-            try note(.version, in: store.locate(watched.shard, watched.epoch, watched.key))
+            try require(.version, in: store.locate(watched.shard, watched.epoch, watched.key))
         }
         guard !needs.isEmpty else { return false }
         guard
             copies.transactions.add(
                 Bytes(operation.bytes), waiter, needs: needs,
-                deadline: node.now + ShardCopies.operationWait)
+                deadline: context.now + ShardCopies.operationWait)
         else {
-            node.metrics.copyQueueFull.increment()
+            context.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
                 "too many transactions are waiting for shards that are being copied; retry later")
@@ -54,18 +54,21 @@ extension GroupReplica {
         guard !copies.transactions.isEmpty else { return }
         guard mayCopy else { return abandonTransactions() }
         copies.transactions.didApply(through: store.state.applied.index)
-        while node.now <= node.shares.importing.end(from: node.now) {
+        while context.now <= context.shares.importing.end(from: context.now) {
             switch copies.transactions.takeOutcome() {
             case .ready(let operation, let waiter, let deadline):
-                guard node.sessions[waiter] != nil, !node.take(Self.behindImport(operation), waiter)
+                guard node.sessions[waiter] != nil,
+                    !node.intake.admit(Self.behindImport(operation), waiter)
                 else { continue }
                 // Among the postponed requests of its router it would lose the mark, and begin again.
                 copies.transactions.keepReady(operation, waiter, deadline: deadline)
             case .tooLarge(let waiter): refuse(waiter, ReplicaStore.transactionIsTooLarge)
             case .failed(let error, let waiter): refuse(waiter, error)
             case nil:
-                let token = node.random.next()
-                guard let key = copies.transactions.ask(token: token, at: node.now) else { return }
+                let token = context.random.next()
+                guard let key = copies.transactions.ask(token: token, at: context.now) else {
+                    return
+                }
                 look(for: key, token)
             }
         }
@@ -107,7 +110,7 @@ extension GroupReplica {
             }
             // Watched records have no limit of bytes, and could use up the room that deletes need.
             if question.need == .version, let lack = disk.lackOfRoom { throw lack }
-            guard copies.transactions.hasRoomToLog else {
+            guard copies.transactions.canLogMore else {
                 return copies.transactions.putBack(token)
             }
             try enqueueImport(record, owned)

@@ -129,7 +129,7 @@ final class ReadLane {
                     bytes, for: operation, names, at: source.time),
                 presentBytes <= Self.recordBytesMax
             else { return false }
-            answer.tell(operation) {
+            answer.respond(operation) {
                 responses.writeResponse(token: token, flags: $0, sequencer: $1, payload: $2)
             }
             source.tally.add(
@@ -155,7 +155,7 @@ final class ReadLane {
         return owned
     }
 
-    /// Of one round: readers must not outlast it.
+    /// They are valid for one round, and readers must not outlast it.
     private struct Sources {
         let clock: UInt64
         private(set) var all = SortedRecords<GroupID, (group: GroupID, source: Source?)>()

@@ -49,7 +49,7 @@ struct RequestTimes {
     private(set) var runs: [Range<Int>] = []
     /// When requests to replicas without a leader came that were answered in this turn: `Waiter.received`.
     private var rangesAnswered: [UInt32] = []
-    /// Of slow writes, from applying to the end of the turn.
+    /// The stages of slow writes, from applying to the end of the turn.
     private var stages: [(waiter: Waiter, stages: WriteStages)] = []
     /// When the last turn ended, and how long the loop had been busy by then.
     private(set) var turnEnd = Instant.origin
@@ -64,7 +64,7 @@ struct RequestTimes {
     var strain: UInt32 { latency.strain }
 
     /// Background work, here or on a follower, may be slowing requests.
-    mutating func noteDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
+    mutating func recordDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
 
     /// Called every `LatencyWindow.slice`.
     mutating func advance(to now: Instant) { latency.advance(isDisturbed: now < disturbedUntil) }
@@ -79,7 +79,7 @@ struct RequestTimes {
         return now.microseconds &- UInt32(truncatingIfNeeded: waited.count / 1_000)
     }
 
-    mutating func note(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
+    mutating func record(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
         let request = AnsweredRequest(waiter: waiter, result: result)
         let first =
             answered.last?.isLike(request) == true ? runs.removeLast().lowerBound : answered.count
@@ -87,7 +87,7 @@ struct RequestTimes {
         runs.append(first..<answered.count)
     }
 
-    mutating func noteRange(cameAt received: UInt32) { rangesAnswered.append(received) }
+    mutating func recordRange(cameAt received: UInt32) { rangesAnswered.append(received) }
 
     /// The turn's answers are about to leave.
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
@@ -141,19 +141,19 @@ extension Waiter {
 extension NodeServer {
     func measureAnswers() {
         let now = now
-        times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
-        let slowBound = times.slowBound
-        for run in times.runs {
-            let first = times.answered[run.lowerBound]
+        context.times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
+        let slowBound = context.times.slowBound
+        for run in context.times.runs {
+            let first = context.times.answered[run.lowerBound]
             let took = first.waiter.age(at: now)
             metrics.count(run.count, first.waiter.kind, first.result, took: took)
             guard slowBound.isPassed(by: took) else { continue }
-            for request in times.answered[run] { tellSlow(request, took: took) }
+            for request in context.times.answered[run] { logSlow(request, took: took) }
         }
-        times.forgetTurn()
+        context.times.forgetTurn()
     }
 
-    private func tellSlow(_ request: AnsweredRequest, took: Nanoseconds) {
+    private func logSlow(_ request: AnsweredRequest, took: Nanoseconds) {
         metrics.countSlow(request.waiter.kind)
         func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
             LogField("\(name)_ms", duration.count / 1_000_000)
@@ -163,8 +163,8 @@ extension NodeServer {
                 LogField("op", request.waiter.kind.name),
                 LogField("result", request.result.name), milliseconds("took", took),
             ]
-            guard let stages = times.stages(of: request.waiter) else { return fields }
-            let received = Instant(nanoseconds: times.turnEnd.nanoseconds - took.count)
+            guard let stages = context.times.stages(of: request.waiter) else { return fields }
+            let received = Instant(nanoseconds: context.times.turnEnd.nanoseconds - took.count)
             fields += [
                 LogField("group", stages.group),
                 milliseconds("propose", stages.proposed - received),

@@ -20,8 +20,8 @@ extension NodeServer {
 
     /// Hands leaderships over, answers what is logged, says goodbye, and ends the loop.
     func stop() {
-        guard !isStopping else { return }
-        isStopping = true
+        guard !context.isStopping else { return }
+        context.isStopping = true
         server?.close()
         let began = now
         // Leaderships that come back from nodes that stop too are not handed on again.
@@ -35,15 +35,17 @@ extension NodeServer {
             let handable = leading.filter { $0.hasSuccessor(at: now) }
             handOver(handable)
             publishStatus()
-            refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
+            context.refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
             let isAnswered = !replicas.elements.contains(where: \.hasLoggedRequests)
-            guard refusesRequests && isAnswered || now - began >= Self.answerTime else { return }
+            guard context.refusesRequests && isAnswered || now - began >= Self.answerTime else {
+                return
+            }
             timer?.cancel()
             sayGoodbye()
         }
     }
 
-    /// Where nobody follows closely yet, or a hand-over is under way, nothing happens.
+    /// Skips groups that have no up-to-date follower, or a leadership transfer under way.
     private func handOver(_ leading: [GroupReplica]) {
         for replica in leading {
             guard let target = replica.bestSuccessor(at: now) else { continue }
@@ -51,7 +53,7 @@ extension NodeServer {
         }
     }
 
-    /// Answers whoever still waits, tells routers that nothing more happens here, and ends the loop.
+    /// Answers the remaining requests, tells routers that nothing more happens here, and ends the loop.
     private func sayGoodbye() {
         reportTelemetry(isLast: true)
         // First: they need not hear of replicas that end.
@@ -68,7 +70,7 @@ extension NodeServer {
         let deadline = now + Self.farewellTime
         loop.schedule(after: .zero, repeating: .milliseconds(5)) { [unowned self] in
             guard sessions.count == 0 || now >= deadline else { return }
-            peers.close()
+            context.peers.close()
             loop.stop()
         }
     }
@@ -76,14 +78,12 @@ extension NodeServer {
     /// After the loop ended: flushes and closes the disks.
     func close() {
         // Views of an engine must be gone before it closes.
-        for replica in replicas.elements { replica.snapshotSenders.removeAll() }
-        for replica in replicas.elements { replica.fills.end() }
-        capture?.tick()
-        capture?.keeper.close()
-        capture?.checkpointGate.close()
-        closeBackupReaders()
-        digests = ShardDigests()
-        surveys.close()
+        for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
+        for replica in replicas.elements { replica.snapshots.end() }
+        backup.close()
+        archiveReads.close()
+        maintenance.digests.close()
+        context.jobs.close()
         vitals.close()
         telemetry.close()
         keyring.close()

@@ -30,7 +30,7 @@ final class ProgramQueue {
         var misses: [Bytes] = []
         var readAhead = PageReadAheadBudget()
         var notBefore = Instant.origin
-        /// Of all attempts.
+        /// The CPU time of all attempts.
         var cpuTime = Nanoseconds.zero
 
         var byteCount: Int { program.commands.count + (transaction?.byteCount ?? 0) + 256 }
@@ -69,7 +69,7 @@ final class ProgramQueue {
 
     // MARK: Events
 
-    func take(
+    func admit(
         _ operation: ClientOperation, _ waiter: Waiter,
         within transaction: EnclosingTransaction? = nil
     ) throws(DatabaseError) {
@@ -84,7 +84,7 @@ final class ProgramQueue {
         let job = Job(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
             number: operation.number, program: try Program(operation.value),
-            transaction: transaction, waiter: waiter, seed: node.random.next(),
+            transaction: transaction, waiter: waiter, seed: node.context.random.next(),
             deadline: node.now + ShardCopies.operationWait)
         guard transaction == nil || job.program.isTransaction else {
             throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
@@ -139,7 +139,7 @@ final class ProgramQueue {
     /// than the programs saw, and nothing that a reader found expired comes back.
     func evaluate(wallClock: UInt64) {
         let isStateKnown = knowsUnapplied && !replica.requests.hasCommands
-        let end = node.shares.programs.end(from: node.now)
+        let end = node.context.shares.programs.end(from: node.now)
         var isOutOfTime = false
         var waiting: [Job] = []
         reservations.beginRound()
@@ -243,7 +243,7 @@ final class ProgramQueue {
     private func sendFetches() {
         let (node, group) = (node, replica.group)
         while let request = former.nextRequest(
-            for: group, now: node.now, token: { node.random.next() })
+            for: group, now: node.now, token: { node.context.random.next() })
         {
             replica.ask(request)
         }
@@ -272,30 +272,30 @@ final class ProgramQueue {
         let sent = result.replies.reduce(0) { $0 + $1.count }
         for key in output.keys {
             key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
-                replica.count(
+                replica.counter.count(
                     owned, routedKey: routedKey, isWrite: job.code.isWrite,
                     bytes: job.program.commands.count / share, job.waiter)
             }
         }
-        replica.countResponse(bytes: sent, owned, job.waiter)
-        node.load.add(bytes: sent, to: owned, group: replica.group)
+        replica.counter.countResponse(bytes: sent, owned, job.waiter)
+        node.costs.load.add(bytes: sent, to: owned, group: replica.group)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
         for (index, run) in output.runs.enumerated() {
             let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
-            node.commandCosts.add(
+            node.costs.commandCosts.add(
                 CommandCosts.Call(
                     name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
             guard index < output.keys.count else { continue }
             output.keys[index].withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
-                node.load.sample($0, of: owned, group: replica.group, time: time)
+                node.costs.load.sample($0, of: owned, group: replica.group, time: time)
             }
         }
     }
 
     private func respond(to waiter: Waiter, with result: ProgramResult) {
         result.encode().withUnsafeBytes {
-            node.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+            node.responder.answer(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }
 

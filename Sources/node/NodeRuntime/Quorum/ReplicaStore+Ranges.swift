@@ -62,8 +62,8 @@ extension ReplicaStore {
         if held.isMember, known?.isMember != true {
             _ = try changes.contents.state.apply(.createShard(owned), sequencer: sequencer)
             changes.changedState = true
-            if changes.notesChanges { note(.createShard(owned), sequencer, nil) }
-            // Of an earlier stay.
+            if changes.recordsChanges { recordEvent(.createShard(owned), sequencer, nil) }
+            // Clear the records from an earlier stay of the shard.
             if known != nil { clear(range(of: owned)) }
         } else if !held.isMember, known?.isMember == true {
             ranges.clear(owned.shard.id, isKept: true, in: &changes.batch)
@@ -71,11 +71,11 @@ extension ReplicaStore {
             let effect = try changes.contents.state.apply(
                 .dropShard(owned.shard), sequencer: sequencer)
             changes.changedState = true
-            if changes.notesChanges { note(.dropShard(owned.shard), sequencer, before) }
+            if changes.recordsChanges { recordEvent(.dropShard(owned.shard), sequencer, before) }
             if let removed = effect.garbage { changes.contents.garbage.append(range(of: removed)) }
         }
         ranges.set(held)
-        guard changes.notesChanges, held.isMember else { return }
+        guard changes.recordsChanges, held.isMember else { return }
         changes.events.append(
             RangeEvent(
                 index: changes.contents.state.applied.index.next(), sequencer: sequencer,
@@ -114,8 +114,8 @@ extension ReplicaStore {
             if held.core != before { ranges.set(held) }
             if held.core.agreed != before.agreed {
                 ranges.didAgree(step.shard)
-                if changes.notesChanges {
-                    changes.notedFloors.append(held.floorChange(at: sequencer))
+                if changes.recordsChanges {
+                    changes.recordedFloors.append(held.floorChange(at: sequencer))
                 }
             }
             return floors.map { .floors($0) } ?? .key(.notTaken)
@@ -167,7 +167,7 @@ extension ReplicaStore {
 
     // MARK: Deletes that are over
 
-    /// Forgets some that nobody needs any more.
+    /// Purges some deletes that no replica needs any more.
     func forgetDeletes(count: Int) throws(DatabaseError) {
         guard let ranges, let shard = ranges.clearable.first else { return }
         guard let held = ranges[shard], held.isMember else { return ranges.didClear(shard) }

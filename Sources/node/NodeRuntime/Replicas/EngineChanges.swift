@@ -10,17 +10,17 @@ import ValueCore
 
 /// One per event loop, lent to one store at a time: from `ReplicaStore.begin` to `commit`.
 final class EngineChanges {
-    /// How one operation ended, for whoever waits for it once the batch is in the engine.
+    /// How one operation ended, for its response once the batch is in the engine.
     struct Outcome {
         var waiter: Waiter
         var error: DatabaseError?
         var found: Bool
         var sequencer: Sequencer
-        /// Of an update or a transaction.
+        /// The response of an update or a transaction.
         var answer: Bytes
         /// When the entry with it was proposed.
         var proposed: Instant
-        /// Of a write that a former leader had logged, whose router may ask here.
+        /// The number of a write that a former leader had logged, whose router may ask here.
         var inherited: RequestNumber?
         var previous: SettledWrites.PreviousRecord?
     }
@@ -34,7 +34,7 @@ final class EngineChanges {
     }
 
     /// A record that was written or deleted for a client.
-    struct NotedChange {
+    struct RecordedChange {
         /// In `batch`.
         var place: Int
         var sequencer: Sequencer
@@ -64,7 +64,7 @@ final class EngineChanges {
     /// When the entry at hand was proposed here, if it was.
     @exclusivity(unchecked) var proposed = Instant.origin
     @exclusivity(unchecked) var outcomes: [Outcome] = []
-    /// Of the `previous` of `outcomes`.
+    /// The bytes of the `previous` of `outcomes`.
     var previousBytes = 0
     /// Numbered writes that took effect, or whose condition did not hold.
     @exclusivity(unchecked) var settled: [RequestNumber] = []
@@ -73,11 +73,11 @@ final class EngineChanges {
     @exclusivity(unchecked) var asksForDigest = false
 
     /// There is a backup of the data: it gets to know what changes.
-    @exclusivity(unchecked) var notesChanges = false
+    @exclusivity(unchecked) var recordsChanges = false
     /// In order. What is copied here from elsewhere is none.
-    private(set) var noted: [NotedChange] = []
-    /// Of quorum shards, in order, where changes are noted.
-    var notedFloors: [RecordChange] = []
+    private(set) var noted: [RecordedChange] = []
+    /// The floors of quorum shards, in order, where changes are noted.
+    var recordedFloors: [RecordChange] = []
     /// What changes are noted with where records have other sequencers than the log: without a
     /// leader, and when an inline hash is converted.
     var stepSequencer: Sequencer?
@@ -90,7 +90,7 @@ final class EngineChanges {
 
     /// While a large transaction is applied, which is the first entry of its batch.
     @exclusivity(unchecked) var fetched: FetchedRecords?
-    /// Of the values that were looked at.
+    /// The bytes of the values that were looked at.
     @exclusivity(unchecked) private var readBytes = 0
     @exclusivity(unchecked) private var touched = TouchedKeys()
     /// Ranges that the batch deletes before it writes to them.
@@ -108,10 +108,10 @@ final class EngineChanges {
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)
-        (notesChanges, allowsHandovers, exchange) = (false, false, nil)
+        (recordsChanges, allowsHandovers, exchange) = (false, false, nil)
         marks.removeAll()
         noted.removeAll(keepingCapacity: true)
-        notedFloors.removeAll()
+        recordedFloors.removeAll()
         stepSequencer = nil
         events.removeAll()
         mark = .zero
@@ -141,15 +141,15 @@ final class EngineChanges {
 
     /// Does what `body` does to records that are copied here: they are changes where they were written.
     func importing(_ body: () -> Void) {
-        let notesBefore = notesChanges
-        notesChanges = false
+        let notesBefore = recordsChanges
+        recordsChanges = false
         body()
-        notesChanges = notesBefore
+        recordsChanges = notesBefore
     }
 
-    private func note(_ sequencer: Sequencer, at place: Int) {
-        guard notesChanges else { return }
-        noted.append(NotedChange(place: place, sequencer: stepSequencer ?? sequencer))
+    private func recordChange(_ sequencer: Sequencer, at place: Int) {
+        guard recordsChanges else { return }
+        noted.append(RecordedChange(place: place, sequencer: stepSequencer ?? sequencer))
     }
 
     // MARK: Records
@@ -170,7 +170,7 @@ final class EngineChanges {
             batch.put(key: key, header: head, value: value)
         }
         touched.record(key, hash: hash, .put(at: place))
-        note(sequencer, at: place)
+        recordChange(sequencer, at: place)
     }
 
     /// The same for a value that may have a deadline.
@@ -186,7 +186,7 @@ final class EngineChanges {
         head.write(into: &header)
         header.bytes.withUnsafeBytes { batch.put(key: key, header: $0, value: value.content) }
         touched.record(key, hash: hash, .put(at: place))
-        note(sequencer, at: place)
+        recordChange(sequencer, at: place)
     }
 
     func put(
@@ -199,7 +199,7 @@ final class EngineChanges {
     }
 
     func remove(_ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer) {
-        note(sequencer, at: batch.byteCount)
+        recordChange(sequencer, at: batch.byteCount)
         batch.delete(key: key)
         touched.record(key, hash: hash, .deleted)
     }

@@ -15,9 +15,9 @@ extension GroupReplica {
     /// Checks what can be checked now, so that a stale request costs no log entry; applying checks
     /// again, since the group's state may change in between. False: enough answers wait, for the router's
     /// connection or for a majority, and the operation has to come again.
-    func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+    func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isLed else {
-            node.answer(
+            node.responder.answer(
                 waiter,
                 error: DatabaseError(
                     .refused,
@@ -34,7 +34,7 @@ extension GroupReplica {
             return true
         }
         if let number = operation.number, !number.isFor(core.term) {
-            node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
             return true
         }
         return takeInOrder(operation, waiter)
@@ -42,13 +42,14 @@ extension GroupReplica {
 
     private func takeProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         if !isLeader || !(operation.number?.isFor(core.term) ?? true) {
-            node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         } else {
             // A program is counted when it runs, which is after its frame was timed.
             if let owned = store.state.shards[operation.shard] {
-                node.costs.addToBatch(costRequest(owned, waiter), bytes: operation.value.count)
+                node.costs.addToBatch(
+                    counter.costRequest(owned, waiter), bytes: operation.value.count)
             }
-            do throws(DatabaseError) { try programs.take(operation, waiter) } catch {
+            do throws(DatabaseError) { try programs.admit(operation, waiter) } catch {
                 refuse(waiter, error)
             }
         }
@@ -58,7 +59,7 @@ extension GroupReplica {
     /// For any thread, while the loop changes nothing.
     func readAdmission(at now: Instant) -> ReadAdmission {
         let role: ReadAdmission.Role =
-            if !isLed || isFailed || node.refusesRequests {
+            if !isLed || isFailed || context.refusesRequests {
                 .unavailable
             } else if core.canServeReads(at: now) {
                 .leaseholder(canPropose: core.canPropose)
@@ -72,29 +73,30 @@ extension GroupReplica {
 
     private func admitRead(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         // The core must see the lease as the decision did.
-        let now = node.now
+        let now = context.now
         let decision = readAdmission(at: now).decide(
             operation, key: store.key, locate: { try? store.locate(operation) },
             hasPendingWrite: requests.isWritten(store.key),
-            hasUnconfirmedRead: node.unconfirmed.hasRead(ofKey: operation.key))
+            hasUnconfirmedRead: node.responder.unconfirmed.hasRead(ofKey: operation.key))
         switch decision {
         case .notLeader: answerNotLeader(waiter)
         case .stale: return takeStale(operation, waiter)
         case .now(let owned):
             do throws(DatabaseError) {
                 guard try takeRead(operation, owned, waiter, isOrdered: false) else { return false }
-                count(operation, owned, waiter)
+                counter.count(operation, owned, waiter)
             } catch {
                 refuse(waiter, error)
             }
         case .ordered(let isLeased):
             var waiter = waiter
-            if let event = node.unconfirmed.ask(
+            if let event = node.responder.unconfirmed.ask(
                 group, key: operation.key, isLeased: isLeased, &waiter)
             {
-                guard core.hasRoomForRead, node.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
+                guard core.hasRoomForRead,
+                    node.responder.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
                 else {
-                    node.unconfirmed.withdraw(waiter)
+                    node.responder.unconfirmed.withdraw(waiter)
                     return false
                 }
                 step(event, at: now)
@@ -116,7 +118,7 @@ extension GroupReplica {
                 default: try takeSingle(operation, waiter)
                 }
             guard isTaken else {
-                node.unconfirmed.withdraw(waiter)
+                node.responder.unconfirmed.withdraw(waiter)
                 return false
             }
         } catch {
@@ -129,7 +131,7 @@ extension GroupReplica {
     /// do to the disk, and what has waited for a former owner was admitted before.
     private func isTooMuch(_ operation: ClientOperation) -> Bool {
         !requests.isEmpty && !operation.flags.contains(.previousImported)
-            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
+            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
     }
 
     private func takeSingle(
@@ -141,7 +143,7 @@ extension GroupReplica {
         }
         var isTaken = try waitsForFormerOwner(operation, owned, waiter)
         if !isTaken { isTaken = try takePlace(operation, owned, waiter) }
-        if isTaken { count(operation, owned, waiter) }
+        if isTaken { counter.count(operation, owned, waiter) }
         return isTaken
     }
 
@@ -168,7 +170,7 @@ extension GroupReplica {
     }
 
     func refuse(_ waiter: Waiter, _ error: DatabaseError) {
-        node.answer(waiter, error: error)
+        node.responder.answer(waiter, error: error)
         if error.fault != nil { disk.report(error) }
     }
 }

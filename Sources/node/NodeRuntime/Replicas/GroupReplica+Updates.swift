@@ -26,16 +26,16 @@ extension GroupReplica {
         guard transaction.result == nil else {
             throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
         }
-        node.transactionalTables.noteTables(of: transaction, now: node.now) {
+        node.costs.transactionalTables.noteTables(of: transaction, now: context.now) {
             store.state.shards[$0]?.shard.table
         }
         // Records that there is no time to look up count as the worst that they can be.
-        let end = node.now + NodeServer.engineShare
+        let end = context.now + TurnShares.engineShare
         if try holds(operation, transaction, waiter, lookingUntil: end) { return true }
         guard let program = transaction.program else {
             return try log(operation, transaction, waiter, lookingUntil: end)
         }
-        try programs.take(program, waiter, within: EnclosingTransaction(operation))
+        try programs.admit(program, waiter, within: EnclosingTransaction(operation))
         return true
     }
 
@@ -47,7 +47,7 @@ extension GroupReplica {
         var subjects: [RequestQueue.Subject] = []
         for operation in transaction.operations {
             _ = try store.locate(operation)
-            subjects.append(try subject(operation, looks: node.now <= end))
+            subjects.append(try subject(operation, looks: context.now <= end))
         }
         let updates = subjects.reduce(0) { $0 + $1.demand.updateCount }
         guard updates <= Limits.commandFieldsMax else {
@@ -61,7 +61,7 @@ extension GroupReplica {
             try log(bytes, subjects + programKeys, waiter, recordCount: transaction.recordCount)
         }
         guard isTaken else { return false }
-        for one in transaction.operations { count(one, try store.locate(one), waiter) }
+        for one in transaction.operations { counter.count(one, try store.locate(one), waiter) }
         return true
     }
 
@@ -70,7 +70,7 @@ extension GroupReplica {
         in transaction: Transaction, _ operation: ClientOperation
     ) throws(DatabaseError) -> Bytes {
         var watched = transaction.watched
-        for (place, one) in transaction.watched.enumerated()
+        for (index, one) in transaction.watched.enumerated()
         where AbsenceWatches.isToken(one.sequencer) {
             let owned = try store.locate(one.shard, one.epoch, one.key)
             let key = stableHash(store.key.bytes)
@@ -78,7 +78,7 @@ extension GroupReplica {
                 // The entry of a write that was withdrawn may never come.
                 $0 > store.state.applied.index && requests.isWritten(key)
             }
-            if isValid { watched[place].sequencer = .zero }
+            if isValid { watched[index].sequencer = .zero }
         }
         var writer = ByteWriter(reserving: operation.bytes.count)
         writer.writeRaw(
@@ -88,14 +88,14 @@ extension GroupReplica {
         return writer.take()
     }
 
-    /// Log entries with such operations are unknown to the first release. Whoever sends one knows of the level already,
+    /// Log entries with such operations are unknown to the first release. A router that sends one knows of the format version already,
     /// and this node does in a moment.
     private func checkLevel() throws(DatabaseError) {
-        guard node.level < .loggedUpdates else { return }
+        guard context.level < .loggedUpdates else { return }
         throw DatabaseError(
             .unavailable,
             "this feature requires cluster format version 2, but the cluster is at"
-                + " \(node.level.rawValue): see kvctl upgrade status"
+                + " \(context.level.rawValue): see kvctl upgrade status"
         )
     }
 
@@ -166,6 +166,6 @@ extension GroupReplica {
         try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
             try enqueue(bytes, keyHash: hash, waiter: .noOne, recordBytes: 2 * recordBytes)
         }
-        node.metrics.expiredRecords.increment()
+        context.metrics.expiredRecords.increment()
     }
 }

@@ -12,7 +12,7 @@ import ValueCore
 extension ReplicaStore {
     // MARK: Records
 
-    /// `waiter`: whoever is to hear of the outcome, if it is answered here. `inherited`: the operation's number, when a
+    /// `waiter`: the request that is to hear of the outcome, if it is answered here. `inherited`: the operation's number, when a
     /// former leader had logged it.
     func apply(
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
@@ -72,7 +72,7 @@ extension ReplicaStore {
         (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
     }
 
-    /// Nobody waits for it.
+    /// It needs no response.
     func apply(_ record: ImportedRecord) throws(DatabaseError) {
         let shards = changes.contents.state.shards
         guard let owned = shards.importing(record.shard, record.epoch),
@@ -267,7 +267,7 @@ extension ReplicaStore {
                 changes.put($0, hash: stableHash($0), sequencer, claim.value)
             }
         }
-        guard changes.notesChanges else { return }
+        guard changes.recordsChanges else { return }
         changes.events.append(
             RangeEvent(
                 index: changes.contents.state.applied.index.next(), sequencer: sequencer,
@@ -308,7 +308,7 @@ extension ReplicaStore {
             changes.contents.importHints.didChange(command.shardID, from: before, to: after)
             updateFrozenMark(from: before, to: after)
             if effect.verified != nil { changes.asksForDigest = true }
-            if changes.notesChanges { note(command, sequencer, before) }
+            if changes.recordsChanges { recordEvent(command, sequencer, before) }
             changes.commands.append(
                 EngineChanges.Applied(
                     command: command, effect: effect,
@@ -320,7 +320,7 @@ extension ReplicaStore {
     }
 
     /// For a backup: what became of the keys of the shard, which was `before`.
-    func note(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
+    func recordEvent(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
         let state = changes.contents.state
         let event = RangeEvent(
             command, before: before, after: state.shards[command.shardID],

@@ -21,10 +21,10 @@ struct StoreContents {
     var importHints = ImportHints()
 }
 
-/// The records of one replica and the state of its group. Nobody else writes to them, and what is said of
+/// The records of one replica and the state of its group. No other type writes to them, and what is said of
 /// them here is what the engine holds: changes are made to `EngineChanges`, and count once that is written.
 ///
-/// Calls nobody but its `readers`: who asked is told what came of it. A class, for a read that hands out what the engine
+/// It calls only its `readers`, and returns outcomes to the caller. A class, for a read that hands out what the engine
 /// holds would otherwise copy all of this.
 final class ReplicaStore {
     let group: GroupID
@@ -37,10 +37,9 @@ final class ReplicaStore {
     private(set) var imports: [ShardID]
     /// The `byteCount` of the state.
     private(set) var stateBytes: Int
-    /// Of a replica that follows no leader.
+    /// Nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
-    /// They hear of every batch. Each takes itself out before it ends.
-    var readers: [Unmanaged<SnapshotReader>] = []
+    var readers = SnapshotReaders()
     /// While another replica is being filled.
     @exclusivity(unchecked) var journal: ChangeJournal?
     /// `install` has switched to another store, which is not durable yet.
@@ -71,7 +70,7 @@ final class ReplicaStore {
     var sweeps: [KeyRange] { contents.sweeps }
     var isSuspect: Bool { contents.isSuspect }
 
-    /// Of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
+    /// The size of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
     var estimatedDiskBytes: UInt64? {
         engine.estimatedBytes(in: [StorageLayout.records(id)])?.first
     }
@@ -153,8 +152,8 @@ final class ReplicaStore {
             try engine.apply(changes.batch)
         }
         ranges?.didCommit()
-        sizes.note(changes)
-        for reader in readers { reader.takeUnretainedValue().note(changes) }
+        sizes.record(changes)
+        readers.didCommit(changes)
         contents = next
         guard changes.changedState else { return }
         imports = next.state.imports
@@ -176,18 +175,6 @@ final class ReplicaStore {
         if ranges != nil { changes.batch.put(StorageLayout.rangesKey(id), []) }
         enterCatalog(after: LogPosition())
         try commit()
-    }
-
-    /// Writes to a store that no replica has yet, `id`, and empties it before the first piece: a
-    /// receiver that died with an earlier process may have left records.
-    func fill(_ id: StoreID, with piece: SnapshotPiece, isFirst: Bool) throws(DatabaseError) {
-        var batch = EngineBatch()
-        let all = StorageLayout.range(id)
-        if isFirst { batch.delete(all) }
-        for range in piece.cleared { batch.delete(range.keys(in: id)) }
-        for key in piece.deleted { batch.delete(all.start + key) }
-        for record in piece.records { batch.put(all.start + record.key, record.value) }
-        try engine.apply(batch)
     }
 
     /// A snapshot that lies whole in its store replaces everything, except for the records of `frozen`.

@@ -57,7 +57,7 @@ extension NodeStatus {
     }
 }
 
-extension NodeStatus.ReplicaPicture {
+extension NodeStatus.ReplicaStatus {
     var json: String {
         "{\"group\":\"\(group)\",\"replica\":\"\(replica)\",\"role\":\"\(role)\""
             + ",\"leader\":\"\(leader)\",\"term\":\(term.rawValue)"
@@ -71,22 +71,22 @@ extension NodeStatus.ReplicaPicture {
 }
 
 extension GroupReplica {
-    var picture: NodeStatus.ReplicaPicture {
-        NodeStatus.ReplicaPicture(
+    var status: NodeStatus.ReplicaStatus {
+        NodeStatus.ReplicaStatus(
             group: group, replica: id, role: isFailed ? "failed" : isLed ? "\(core.role)" : "owner",
             leader: core.leader, term: core.term, last: core.lastPosition.index,
             commit: core.commit, applied: store.state.applied.index, disk: disk.index,
             shards: store.state.shards.count, writesWaiting: requests.writeCount,
             readsWaiting: requests.readCount, pendingBytes: requests.unloggedBytes,
-            retainedBytes: core.retainedBytes, snapshotsSending: fills.sendingCount,
-            isReceivingSnapshot: fills.isReceiving, service: service,
+            retainedBytes: core.retainedBytes, snapshotsSending: snapshots.sendingCount,
+            isReceivingSnapshot: snapshots.isReceiving, service: service,
             voters: core.membership.voters)
     }
 
     private var service: NodeStatus.Service {
         guard !isFailed else { return .unknown }
         guard isLed else { return .owners }
-        if isLeader { return core.canPropose ? .leader(node.cluster.node) : .nobody }
-        return node.peers.isOpen(leaderNode) ? .leader(leaderNode) : .nobody
+        if isLeader { return core.canPropose ? .leader(context.cluster.node) : .nobody }
+        return context.peers.isOpen(leaderNode) ? .leader(leaderNode) : .nobody
     }
 }

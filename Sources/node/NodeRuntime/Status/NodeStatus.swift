@@ -44,7 +44,7 @@ final class NodeStatus: Sendable {
         /// Data directories that could not be opened.
         var lostDisks: [String] = []
         var load = LoadReport(groups: [], shards: [])
-        /// Of the groups led here that are asked most.
+        /// The totals of the groups led here that are asked most.
         var groups: [LoadMeter.GroupTotals] = []
         var tableTimes = CPUSeries()
         var commandTimes = CPUSeries()
@@ -53,10 +53,10 @@ final class NodeStatus: Sendable {
         var tables = TableReport()
         /// When this was published, by the clock of the disks.
         var time = Instant.origin
-        var replicas: [ReplicaPicture] = []
-        var peers: [PeerPicture] = []
+        var replicas: [ReplicaStatus] = []
+        var peers: [PeerStatus] = []
         var controllersConnected = 0
-        var controllers: [ControllerPicture] = []
+        var controllers: [ControllerStatus] = []
         /// This one, and all of the cluster.
         var node = NodeID.none
         var nodes: [Node] = []
@@ -66,12 +66,12 @@ final class NodeStatus: Sendable {
         /// Log entries proposed here and not applied.
         var proposalsPending = 0
         var readCounts = LSMReadCounts()
-        /// Of the data; nil when the node has no place for one.
+        /// The state of the data backup; nil when the node has no destination for one.
         var backup: BackupReport?
     }
 
     /// What there is to know of one replica.
-    struct ReplicaPicture: Sendable {
+    struct ReplicaStatus: Sendable {
         var group: GroupID
         var replica: ReplicaID
         var role: String
@@ -97,14 +97,14 @@ final class NodeStatus: Sendable {
     enum Service: Equatable, Sendable {
         case leader(NodeID)
         case nobody
-        /// Of quorum tables.
+        /// The group belongs to a quorum table, and all its owners serve.
         case owners
         /// The replica has failed.
         case unknown
     }
 
     /// One of the setting `controllers`.
-    struct ControllerPicture: Sendable {
+    struct ControllerStatus: Sendable {
         var address: SocketAddress
         /// Nil while there is no connection.
         var name: String?
@@ -119,7 +119,7 @@ final class NodeStatus: Sendable {
         var problem: String?
     }
 
-    struct PeerPicture: Sendable {
+    struct PeerStatus: Sendable {
         var node: NodeID
         var isOpen: Bool
         var sendFailures: UInt64
@@ -281,7 +281,7 @@ final class NodeStatus: Sendable {
             "kvnode_controllers_connected", "Controllers that this node has a connection to."
         ) { [self] in Double(read().controllersConnected) }
         func perPeer(
-            _ name: String, _ help: String, _ count: @escaping @Sendable (PeerPicture) -> UInt64
+            _ name: String, _ help: String, _ count: @escaping @Sendable (PeerStatus) -> UInt64
         ) {
             registry.collector(name, .counter, help) { [self] in
                 read().peers.prefix(Self.peersMax).map {
@@ -447,20 +447,20 @@ final class NodeStatus: Sendable {
 extension NodeServer {
     func publishStatus() {
         var snapshot = NodeStatus.Snapshot()
-        snapshot.isAdmitted = cluster.node != .none
+        snapshot.isAdmitted = context.cluster.node != .none
         snapshot.refusal = controllers.refusal
         if keyring.isReady {
             snapshot.renewalProblem = keyring.problem
         } else {
             snapshot.admissionProblem = keyring.problem ?? "contacting a controller"
         }
-        snapshot.isSpare = cluster.map.nodes[cluster.node]?.isSpare ?? false
+        snapshot.isSpare = context.cluster.map.nodes[context.cluster.node]?.isSpare ?? false
         snapshot.time = EventLoop.runningNow()
         snapshot.replicas.reserveCapacity(replicas.elements.count)
         for replica in replicas.elements {
-            let picture = replica.picture
-            snapshot.replicas.append(picture)
-            snapshot.requestsInFlight += picture.writesWaiting + picture.readsWaiting
+            let status = replica.status
+            snapshot.replicas.append(status)
+            snapshot.requestsInFlight += status.writesWaiting + status.readsWaiting
             snapshot.proposalsPending += replica.requests.loggedCount
             if replica.isFailed {
                 snapshot.failed += 1
@@ -481,8 +481,8 @@ extension NodeServer {
                 let match = follower.match.rawValue
                 snapshot.replicationLag = max(snapshot.replicationLag, last - min(last, match))
             }
-            snapshot.snapshotsInFlight += replica.fills.sendingCount
-            if replica.fills.isReceiving { snapshot.snapshotsInFlight += 1 }
+            snapshot.snapshotsInFlight += replica.snapshots.sendingCount
+            if replica.snapshots.isReceiving { snapshot.snapshotsInFlight += 1 }
             snapshot.retainedBytes += replica.core.retainedBytes
         }
         snapshot.disks = disks.map { disk in
@@ -497,30 +497,31 @@ extension NodeServer {
                 engines: disk.engineFigures, scrub: disk.scrub)
         }
         snapshot.lostDisks = lostDisks.map(\.path)
-        snapshot.peers = peers.pictures
+        snapshot.peers = context.peers.statuses
         snapshot.controllersConnected = controllers.connectedCount
-        snapshot.controllers = controllers.pictures
-        (snapshot.node, snapshot.nodes) = (cluster.node, cluster.nodes)
+        snapshot.controllers = controllers.statuses
+        (snapshot.node, snapshot.nodes) = (context.cluster.node, context.cluster.nodes)
         snapshot.routers = sessions.count
         snapshot.readCounts = LSMReadCounts.ofThisThread()
         for disk in disks { disk.addReads(to: &snapshot.readCounts) }
-        let failures = transport.checksumFailures
+        let failures = context.transport.checksumFailures
         metrics.networkChecksumFailures.increment(
             by: failures - min(failures, metrics.networkChecksumFailures.value))
-        snapshot.backup = capture?.keeper.current.report
-        snapshot.load = loadReport
-        snapshot.groups = NodeStatus.busiest(groupTotals, by: loadReport)
-        snapshot.keysSkipped = load.keysSkipped
+        snapshot.backup = backup.capture?.uploader.current.report
+        snapshot.load = loadReporter.latest
+        snapshot.groups = NodeStatus.busiest(loadReporter.groupTotals, by: loadReporter.latest)
+        snapshot.keysSkipped = costs.load.keysSkipped
         let untimed = costs.countedTime
         usage.advance(
-            to: now, busy: loop.busyNanoseconds, untimed: untimed, &tableLoads, &commandCosts)
+            to: now, busy: loop.busyNanoseconds, untimed: untimed, &costs.tableLoads,
+            &costs.commandCosts)
         snapshot.tables = usage.report
-        snapshot.tables.keySizes = keySizes.report
+        snapshot.tables.keySizes = maintenance.keySizes.report
         // A node does not know whether routers hide names with `metrics.names`, so it exports ids.
-        snapshot.tableTimes = CPUSeries(tableLoads.counters()) { table in
-            cluster.map.tables[table].map { _ in "\(table.rawValue)" }
+        snapshot.tableTimes = CPUSeries(costs.tableLoads.counters()) { table in
+            context.cluster.map.tables[table].map { _ in "\(table.rawValue)" }
         }
-        snapshot.commandTimes = CPUSeries(commandCosts.counters()) { $0 }
+        snapshot.commandTimes = CPUSeries(costs.commandCosts.counters()) { $0 }
         status.publish(snapshot)
     }
 }

@@ -14,9 +14,9 @@ enum TransferKind: UInt8 {
 }
 
 /// A replica's side of one kind of transfer. Called on the loop.
-protocol TransferParty: AnyObject {
+protocol TransferEndpoint: AnyObject {
     /// Takes the view that answers a pull. An error goes back to the puller.
-    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource
+    func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource
     func receive(notice: Bytes, from sender: NodeID) throws(DatabaseError)
 }
 
@@ -29,10 +29,10 @@ protocol BlockSource: Sendable {
 struct Pulled: Sendable {
     var blocks: [RecordBlock]
     var summary: Bytes
-    /// Of the source's disk.
+    /// The load of the source's disk.
     var load: PeerLoad
 
-    /// Of keys and values.
+    /// The bytes of keys and values.
     var byteCount: Int { blocks.reduce(0) { $0 + $1.byteCount } }
 }
 

@@ -13,14 +13,17 @@ final class PullServer {
     /// Each holds an engine view.
     private static let pullsMax = 64
 
-    private unowned let node: NodeServer
-    /// Of the pulls being read for other nodes, by a number of this server.
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    /// Returns the side of a running replica that takes part in a kind of transfer.
+    private let endpoint: (GroupID, TransferKind) -> (any TransferEndpoint)?
+    /// The connections of the pulls being read for other nodes, by a number of this server.
     private var connections: [UInt64: RPCConnection] = [:]
     private var nextNumber: UInt64 = 0
     private var openPulls = 0
     /// Bounded by `pullsMax` and the size of a pull. Nil ends an answer.
     private lazy var frames: Mailbox<(number: UInt64, frame: Bytes?)> =
-        node.loop.makeMailbox(capacity: .max) { [unowned self] messages in
+        context.loop.makeMailbox(capacity: .max) { [unowned self] messages in
             for (number, frame) in messages {
                 if let frame {
                     connections[number]?.sendFrames(frame)
@@ -30,9 +33,14 @@ final class PullServer {
             }
         }
 
-    init(_ node: NodeServer) { self.node = node }
+    init(
+        _ context: NodeContext, replicas: any ReplicaLookup,
+        endpoint: @escaping (GroupID, TransferKind) -> (any TransferEndpoint)?
+    ) {
+        (self.context, self.replicas, self.endpoint) = (context, replicas, endpoint)
+    }
 
-    func serve(_ request: PullRequest, for asker: NodeID, on connection: RPCConnection) {
+    func serve(_ request: PullRequest, for requester: NodeID, on connection: RPCConnection) {
         nextNumber += 1
         let (number, token, frames) = (nextNumber, request.token, frames)
         connections[number] = connection
@@ -64,18 +72,20 @@ final class PullServer {
                         .overloaded, "copy request refused: the connection's send buffer is full")))
         }
         read(
-            request.query, bytesMax: Int(request.bytesMax), for: asker,
+            request.query, bytesMax: Int(request.bytesMax), for: requester,
             streaming: { send(.block($0.sealed())) }, then: finish)
     }
 
     /// The result has the blocks unless `stream` takes them. An error may be reported before this returns.
     func read(
-        _ query: TransferMessage, bytesMax: Int, for asker: NodeID,
+        _ query: TransferMessage, bytesMax: Int, for requester: NodeID,
         streaming stream: (@Sendable (RecordBlock) -> Void)? = nil,
         then completion: @escaping (Result<Pulled, DatabaseError>) -> Void
     ) {
-        guard let replica = node.replica(query.group), !replica.isFailed else {
-            let message = "\(node.settings.name) has no running replica of group \(query.group)"
+        guard let replica = replicas.replica(of: query.group), !replica.isFailed,
+            let endpoint = endpoint(query.group, query.kind)
+        else {
+            let message = "\(context.settings.name) has no running replica of group \(query.group)"
             return completion(.failure(DatabaseError(.unavailable, message)))
         }
         guard openPulls < Self.pullsMax else {
@@ -91,7 +101,7 @@ final class PullServer {
         }
         let source: any BlockSource
         do throws(DatabaseError) {
-            source = try replica.party(query.kind).open(query.body, for: asker)
+            source = try endpoint.open(query.body, for: requester)
         } catch {
             return fail(error)
         }
@@ -99,7 +109,7 @@ final class PullServer {
         let store = replica.store.id
         let allowed = query.kind == .shard ? disk.scheduler.servedBytesMax(.move) : Int.max
         let bytesMax = min(max(1, bytesMax), allowed, PullRequest.bytesMax)
-        node.surveys.fetch(on: disk.transferThreads.reader) {
+        context.jobs.fetch(on: disk.transferThreads.reader) {
             Result { () throws(DatabaseError) in try Self.read(source, bytesMax, stream) }
         } then: { [unowned self] (result: Result<(Pulled, Int), DatabaseError>) in
             openPulls -= 1

@@ -1,0 +1,271 @@
+// Divides a disk's background I/O among the classes, and decides when each may take its next step.
+
+import KVBase
+import ShardCore
+
+/// Work is paid for afterwards, by waiting. Each class waits for its own bytes only, so a slow move never delays a repair.
+/// Rates are per second. Limits count bytes, whereas the adaptive rate and its floors count `CopyCost`.
+public struct IOBudget: Sendable {
+    /// The highest `copy.rate`, which stands for no limit.
+    public static let unlimited: UInt64 = 16 << 30
+    /// 1 GiB of large records in 43 s: with the 10 s until repair starts, such a group is whole within a minute however
+    /// busy its nodes are.
+    static let repairFloor: UInt64 = 24 << 20
+    /// In bytes. Neither `copy.rate` nor small records slow a repair below this.
+    static let repairLimitMin: UInt64 = 8 << 20
+    /// Backups recur and no operator waits for them, so they give way further than moves.
+    static let backupFloor: UInt64 = 1 << 20
+    /// Scans never end under scattered writes, so they are capped even on an idle node.
+    static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
+        128 << 20, 16 << 20, 4 << 20
+    )
+    /// About 20,000 small records a second.
+    private static let expiryRateMax: UInt64 = 64 << 20
+    /// A class that may go this fast is not reported as throttled.
+    private static let fullSpeed: UInt64 = 64 << 20
+    /// An adaptive rate from here on restricts no disk. Once clients have left, it takes some steps to become unlimited.
+    private static let unrestricted: UInt64 = 1 << 30
+    /// Two calls of `advance`, allowing for jitter: a change of rate takes that long to show in the p99.
+    private static let adjustInterval = Nanoseconds.milliseconds(400)
+    private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
+    /// A peer's load is remembered across gaps between its answers up to this long.
+    private static let peerMemory = Nanoseconds.seconds(2)
+    /// Requests that stay slow for this long, whatever the rate, are slow for another reason.
+    private static let blameTime = Nanoseconds.seconds(30)
+
+    /// A moving average of throughput.
+    private struct Meter {
+        var bytes: UInt64 = 0
+        var rate: UInt64 = 0
+
+        mutating func sample(over time: Nanoseconds) {
+            rate = (rate + bytes * 1_000 / time.millisecondsRoundedUp) / 2
+            bytes = 0
+        }
+    }
+
+    private struct Account {
+        /// When the bytes charged so far are paid for.
+        var paidAt = Instant.origin
+        /// Spaces grants that are not charged yet. It expires, so an abandoned grant leaks nothing.
+        var reservedUntil = Instant.origin
+        var used = Meter()
+        /// The same work in `CopyCost`.
+        var cost = Meter()
+        /// The cost of the last step, in percent. It predicts the next one.
+        var costPerByte: UInt64 = 100
+        var isActive = false
+        var peerLimit = IOBudget.unlimited
+    }
+
+    /// The load of this node.
+    public private(set) var load = PeerLoad()
+    private var pace = IORateController()
+    private var accounts = IOClass.allCases.map { _ in Account() }
+    private var served = Meter()
+    private var lastPeer = (strain: UInt32(0), until: Instant.origin)
+    private var adjustedAt = Instant.origin
+    private var headroomAt = Instant.origin
+    private var expiringWrites = SweepWork()
+    private let scrubLimit: UInt64
+
+    /// `scrubLimit`: `scrub.rate`.
+    public init(scrubLimit: UInt64) { self.scrubLimit = scrubLimit }
+
+    private subscript(kind: IOClass) -> Account {
+        get { accounts[kind.rawValue] }
+        set { accounts[kind.rawValue] = newValue }
+    }
+
+    // MARK: Events
+
+    /// Sets `copy.rate`. A change cancels the waits, which last minutes at a low rate.
+    public mutating func setLimit(_ limit: UInt64) {
+        guard limit != load.limit else { return }
+        load = PeerLoad(strain: load.strain, limit: limit)
+        for kind in IOClass.allCases where kind.obeysCopyRate { self[kind] = Account() }
+    }
+
+    /// Called every `LatencyWindow.slice` with this node's strain.
+    public mutating func advance(strain: UInt32, now: Instant) {
+        load = PeerLoad(strain: strain, limit: load.limit)
+        pace.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
+        let elapsed = now - adjustedAt
+        guard elapsed >= Self.adjustInterval else { return }
+        for kind in IOClass.allCases {
+            var account = self[kind]
+            account.isActive = account.used.bytes > 0 || account.paidAt > now
+            account.used.sample(over: elapsed)
+            account.cost.sample(over: elapsed)
+            if now - account.paidAt > Self.peerMemory { account.peerLimit = Self.unlimited }
+            self[kind] = account
+        }
+        served.sample(over: elapsed)
+        if pace.hasHeadroom { headroomAt = now }
+        pace.adjust(used: totalCost(\.rate))
+        adjustedAt = now
+    }
+
+    public mutating func observe(peerStrain: UInt32, now: Instant) {
+        pace.observe(strain: peerStrain)
+        lastPeer = (peerStrain, now + Self.peerMemory)
+    }
+
+    /// Called every second with the records with a deadline that the disk's leaders wrote in it.
+    public mutating func observe(expiringWrites: SweepWork) { self.expiringWrites = expiringWrites }
+
+    /// Nil before `readyAt`.
+    public mutating func grant(_ kind: IOClass, now: Instant) -> IOGrant? {
+        guard now >= readyAt(kind) else { return nil }
+        let rate = rate(of: kind)
+        let grant = IOGrant(rate: rate)
+        self[kind].reservedUntil = now + min(Self.grantTime, Self.duration(grant.bytes, at: rate))
+        return grant
+    }
+
+    /// Records work that was done, with or without a grant. `peer`: the other end of a copy.
+    public mutating func charge(
+        _ kind: IOClass, bytes: Int, records: Int = 0, peer: PeerLoad?, now: Instant
+    ) {
+        if let peer { observe(peerStrain: peer.strain, now: now) }
+        self[kind].reservedUntil = .origin
+        guard bytes > 0 else { return }
+        self[kind].peerLimit = peer?.limit ?? Self.unlimited
+        // A record has at least one byte, whatever a peer reports.
+        let cost = CopyCost.of(bytes: UInt64(bytes), records: UInt64(clamping: min(records, bytes)))
+        self[kind].used.bytes += UInt64(bytes)
+        self[kind].cost.bytes += cost
+        self[kind].costPerByte = cost * 100 / UInt64(bytes)
+        // The step itself took time, and timers fire late. Longer idle time earns no credit.
+        let start = max(self[kind].paidAt, Instant.origin + (now - Instant.origin - Self.grantTime))
+        self[kind].paidAt = start + Self.duration(bytes, at: rate(of: kind))
+    }
+
+    /// Records bytes read for a copy that its receiver paces. They delay nothing here: a disk is often both ends of a copy.
+    public mutating func didServe(bytes: Int) { served.bytes += UInt64(max(0, bytes)) }
+
+    /// Records log entries read for a follower. Lower classes give way to them, but no repair waits for them, nor they for a
+    /// grant: the follower has to outrun the clients' writes, and a commit may depend on it.
+    public mutating func didCatchUp(bytes: Int) {
+        self[.repair].used.bytes += UInt64(bytes)
+        self[.repair].cost.bytes += UInt64(bytes)
+    }
+
+    // MARK: Decisions
+
+    public func readyAt(_ kind: IOClass) -> Instant {
+        max(self[kind].paidAt, self[kind].reservedUntil)
+    }
+
+    /// In bytes, for records like those of the class's last step. Above zero.
+    public func rate(of kind: IOClass) -> UInt64 {
+        let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
+        // A share of the pace would keep the scrub of a large disk from ending within its period.
+        if kind == .scrub { return max(1, bytes(costing: limit, in: kind)) }
+        let paced = share(of: adaptiveRate(for: kind), in: \.cost, for: kind) { $0 != .scrub }
+        var rate = bytes(costing: paced, in: kind)
+        if kind.obeysCopyRate {
+            rate = min(rate, share(of: load.limit, in: \.used, for: kind, among: \.obeysCopyRate))
+        }
+        let repairing = use(\.used, of: .repair)
+        if kind == .repair {
+            rate = max(rate, bytes(costing: Self.repairFloor, in: kind), Self.repairLimitMin)
+        } else if repairing >= Self.repairFloor {
+            // Without clients the budget is unlimited, but the device is not.
+            rate = min(rate, repairing / 4)
+        }
+        return max(1, min(limit, rate * kind.discount), rateToKeepUp(kind))
+    }
+
+    /// The adaptive rate is limited for clients, here or at the other end of a copy.
+    public var yieldsToClients: Bool { pace.rate < Self.unrestricted }
+
+    /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
+    public func isThrottled(_ kind: IOClass) -> Bool {
+        let rate = rate(of: kind)
+        return self[kind].used.rate >= rate / 4
+            && rate < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
+    }
+
+    /// The most to serve in one answer. A receiver learns this node's limit only from that answer.
+    public func servedBytesMax(_ kind: IOClass) -> Int {
+        IOGrant(rate: limit(of: kind, peerLimit: Self.unlimited)).bytes
+    }
+
+    /// Background I/O may be slowing requests, so their latency must not become the baseline.
+    public var disturbsClients: Bool {
+        max(totalCost(\.rate), totalCost(\.bytes), served.rate, served.bytes)
+            > IORateController.negligible && adjustedAt - headroomAt < Self.blameTime
+    }
+
+    /// The adaptive rate as it applies to a class, before it is shared.
+    private func adaptiveRate(for kind: IOClass) -> UInt64 {
+        let moderate = IORateController.moderate
+        if kind == .backup { return max(pace.rate, moderate) - moderate + Self.backupFloor }
+        // Routine work is part of the baseline, so slowing it further would not relieve the strain.
+        return kind.isRoutine ? max(pace.rate, moderate) : pace.rate
+    }
+
+    /// How many of the class's bytes have this cost. Without clients, CPU time is free.
+    private func bytes(costing cost: UInt64, in kind: IOClass) -> UInt64 {
+        pace.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
+    }
+
+    private func limit(of kind: IOClass, peerLimit: UInt64) -> UInt64 {
+        switch kind {
+        case .repair: max(Self.repairLimitMin, min(load.limit, peerLimit))
+        case .move, .backup: min(load.limit, peerLimit)
+        case .verify: min(Self.unlimited, load.limit * kind.discount)
+        case .scan where load.strain == 0: Self.scanRateMax.idle
+        case .scan:
+            totalCost(\.rate) > IORateController.negligible
+                ? Self.scanRateMax.copying : Self.scanRateMax.busy
+        case .expiry: load.isStrained ? Self.expiryRateMax / 4 : Self.expiryRateMax
+        case .scrub: load.isStrained || isMovingData ? scrubLimit / 4 : scrubLimit
+        }
+    }
+
+    private var isMovingData: Bool {
+        use(\.cost, of: .repair) + use(\.cost, of: .verify) + use(\.cost, of: .move)
+            > IORateController.negligible
+    }
+
+    /// Expired records would fill the disk unless scans find them, and sweeps remove them, faster than they are written.
+    private func rateToKeepUp(_ kind: IOClass) -> UInt64 {
+        switch kind {
+        case .scan: 2 * UInt64(expiringWrites.bytes)
+        case .expiry: 2 * UInt64(expiringWrites.cost)
+        default: 0
+        }
+    }
+
+    /// What higher classes leave of `whole`. Every class is entitled to an eighth, so none starves.
+    private func share(
+        of whole: UInt64, in meter: (Account) -> Meter, for kind: IOClass,
+        among competes: (IOClass) -> Bool
+    ) -> UInt64 {
+        let guaranteed = whole / 8
+        var taken: UInt64 = 0
+        for other in IOClass.allCases where other != kind && competes(other) {
+            let used = use(meter, of: other)
+            taken += other.rawValue < kind.rawValue ? used : min(used, guaranteed)
+        }
+        return max(guaranteed, whole - min(whole, taken))
+    }
+
+    private func use(_ meter: (Account) -> Meter, of kind: IOClass) -> UInt64 {
+        self[kind].isActive ? meter(self[kind]).rate / kind.discount : 0
+    }
+
+    private func totalCost(_ figure: (Meter) -> UInt64) -> UInt64 {
+        var sum: UInt64 = 0
+        for kind in IOClass.allCases where !kind.isRoutine {
+            sum += figure(self[kind].cost) / kind.discount
+        }
+        return sum
+    }
+
+    private static func duration(_ bytes: Int, at rate: UInt64) -> Nanoseconds {
+        Nanoseconds(min(UInt64(bytes), unlimited) * 1_000_000_000 / rate)
+    }
+}

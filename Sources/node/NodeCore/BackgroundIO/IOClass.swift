@@ -1,0 +1,112 @@
+// The terms in which background work talks to a disk's scheduler.
+
+import KVBase
+
+/// A kind of background I/O, in order of priority.
+public enum IOClass: Int, CaseIterable, Sendable {
+    /// Copies a group to a replica that lacks it, or reads the log entries that a replica has missed.
+    case repair
+    /// Reads a shard to compare its replicas. It precedes moves because it completes one.
+    case verify
+    /// Copies a shard: split, move, restore, and the maintenance of quorum tables.
+    case move
+    case backup
+    /// Reads records to count them, or to find old tombstones.
+    case scan
+    /// Finds and removes expired records.
+    case expiry
+    /// Reads files to check their checksums.
+    case scrub
+
+    public var name: String {
+        switch self {
+        case .repair: "repair"
+        case .verify: "verify"
+        case .move: "move"
+        case .backup: "backup"
+        case .scan: "scan"
+        case .expiry: "expiry"
+        case .scrub: "scrub"
+        }
+    }
+
+    /// `copy.rate` applies to it.
+    var obeysCopyRate: Bool { !isRoutine }
+
+    /// Part of a node's normal state: it has a fixed cap, and the latency that it causes counts as the baseline.
+    var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
+
+    /// How many of its bytes cost about as much as one copied byte.
+    var discount: UInt64 { isRoutine ? 4 : self == .verify ? 2 : 1 }
+}
+
+/// Records that a sweep reads and removes, now or when they expire.
+public struct SweepWork: Hashable, Sendable {
+    /// A removal is a write on the event loop, and counts as much as reading so many bytes.
+    private static let removalBytes = 3 << 10
+
+    public var bytes: Int
+    public var removals: Int
+
+    public init(bytes: Int = 0, removals: Int = 0) {
+        self.bytes = bytes
+        self.removals = removals
+    }
+
+    /// What counts against a grant.
+    public var cost: Int { bytes + removals * Self.removalBytes }
+
+    public mutating func add(_ other: SweepWork) {
+        bytes += other.bytes
+        removals += other.removals
+    }
+}
+
+/// Permission for one step of background work.
+public struct IOGrant: Hashable, Sendable {
+    static let perSecond: UInt64 = 16
+
+    /// The size of the step: 16 KiB to 8 MiB, unless it was limited.
+    public private(set) var bytes: Int
+
+    public init(rate: UInt64) { bytes = Int(min(8 << 20, max(16 << 10, rate / Self.perSecond))) }
+
+    /// The size of a step that runs on the event loop or goes through the log, where clients wait behind it.
+    public var chunkBytes: Int { min(256 << 10, max(16 << 10, bytes / 4), bytes) }
+
+    public func limited(to bytesMax: Int) -> IOGrant {
+        var grant = self
+        grant.bytes = min(bytes, bytesMax)
+        return grant
+    }
+}
+
+/// What one end of a copy tells the other, so that the rate suits both.
+public struct PeerLoad: Hashable, Sendable {
+    /// `ForegroundLatency.strain` of the node.
+    public let strain: UInt32
+    /// Its `copy.rate`, in bytes per second.
+    public let limit: UInt64
+
+    public init(strain: UInt32 = 0, limit: UInt64 = IOBudget.unlimited) {
+        self.strain = strain
+        self.limit = limit
+    }
+
+    /// Requests take longer than background work may make them take.
+    var isStrained: Bool { strain > 100 }
+
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(strain)
+        writer.write(limit)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        strain = try reader.readUInt32()
+        limit = try reader.readUInt64()
+        guard limit > 0 else {
+            throw DatabaseError(
+                .malformed, "protocol error: the peer reported a copy rate limit of zero")
+        }
+    }
+}

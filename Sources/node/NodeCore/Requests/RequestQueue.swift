@@ -1,0 +1,510 @@
+// The order of a group's requests: writes on their way through the log, and the reads between them.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+/// What a leader was asked and has not applied yet, in the order in which it came.
+///
+/// Writes collect in batches, each the payload of one log entry. A read of a key that is written by one
+/// of them *rides* in the last such batch: it is answered when applying comes to its place there, behind
+/// the writes that came before it and in front of those that came later. So the requests for a key take
+/// effect in their order, and reads need no entries.
+///
+/// The caller that admits a read ensures that the replica leads at that moment. Its place is then a sound
+/// one even if the leadership ends before it is reached: whatever was acknowledged when the read came
+/// lies before it in the log.
+public struct RequestQueue: Sendable {
+    /// Most operation bytes in one log entry, but for a single larger operation.
+    public static let entryBytes = 256 << 10
+    /// Most operations in one, but for a single larger transaction. It is applied in one go, and each may have to read
+    /// from the disk.
+    public static let entryOperationsMax = 256
+    /// Most bytes of writes that wait for the end of a turn.
+    public static let unloggedBytesMax = 64 << 20
+    /// About how many bytes of answers may ride in one batch.
+    public static let answerBytesMax = 4 << 20
+    private static let recordBytesMax = Limits.valueBytesMax + 64
+    private static let slotCount = 4_096
+
+    /// Where a read is answered.
+    public enum ReadPlace: Sendable {
+        /// No write of its key is under way: now.
+        case now
+        /// At its place in a batch.
+        case taken
+        /// It has to come again: its batch has enough answers to give.
+        case full
+    }
+
+    /// A read of one key.
+    public struct Read: Sendable {
+        /// So many operations of its batch come before it.
+        public var place: Int
+        public var waiter: Waiter
+        public var operation: Bytes
+    }
+
+    /// The operations of one log entry, who waits for them, and the reads between them.
+    public struct Batch: Sendable {
+        /// Handed out when the batch is proposed.
+        fileprivate var payload = ByteWriter()
+        /// In the order of the operations, one for each.
+        public fileprivate(set) var waiters: [Waiter] = []
+        /// In the order of their places.
+        public fileprivate(set) var reads: [Read] = []
+        /// Controllers that wait for the entry itself to be committed.
+        public fileprivate(set) var marks: [Waiter] = []
+        /// Most bytes with which `reads` are answered, and updates that tell what was there.
+        fileprivate var answerBytes = 0
+        /// The bytes of records that updates read and rewrite, beside what `payload` has.
+        fileprivate var recordBytes = 0
+        /// As `count`, with a transaction for as many as it names records.
+        fileprivate var recordCount = 0
+        /// Its entry; meaningful once it is logged.
+        public fileprivate(set) var position = LogPosition()
+        public fileprivate(set) var proposed = Instant.origin
+        /// The sequencer of its first operation, once that is known.
+        fileprivate var base = Sequencer.zero
+        /// Writes that the leader may answer alone, and has not.
+        fileprivate var aloneCount = 0
+        /// Something in it may change shards.
+        fileprivate var hasOwn = false
+        /// Its writes were admitted before a batch with `hasOwn` was applied, so applying may reject them.
+        fileprivate var isAdmissionOutdated = false
+
+        public var count: Int { waiters.count }
+
+        /// What applying it goes through.
+        fileprivate var workBytes: Int { payload.count + recordBytes }
+
+        fileprivate mutating func append(
+            _ operation: UnsafeRawBufferPointer, _ waiter: Waiter
+        ) {
+            begin()
+            payload.writeRaw(operation)
+            waiters.append(waiter)
+            if waiter.slot < 0 { hasOwn = true }
+        }
+
+        fileprivate mutating func begin() {
+            guard payload.count == 0 else { return }
+            // The sequencer of the first and the count: known when the batch is proposed.
+            payload.write(Sequencer.zero)
+            payload.write(UInt32(0))
+        }
+
+        fileprivate mutating func takePayload(base: Sequencer) -> Bytes {
+            self.base = base
+            payload.patch(UInt32(truncatingIfNeeded: base.time), at: 0)
+            payload.patch(UInt32(truncatingIfNeeded: base.time >> 32), at: 4)
+            payload.patch(base.counter, at: 8)
+            payload.patch(base.node.rawValue, at: 12)
+            payload.patch(UInt32(count), at: 16)
+            return payload.take()
+        }
+    }
+
+    /// A record that an update depends on.
+    public struct Subject: Sendable {
+        /// The hash of the storage key.
+        public var keyHash: UInt64
+        /// The size of the record as it is now.
+        public var presentBytes: Int
+        public var demand: WriteDemand
+
+        public init(keyHash: UInt64, presentBytes: Int, demand: WriteDemand) {
+            self.keyHash = keyHash
+            self.presentBytes = presentBytes
+            self.demand = demand
+        }
+    }
+
+    /// What becomes of an update.
+    public enum UpdatePlace: Sendable {
+        case taken
+        /// It has to come again: enough answers are on their way.
+        case full
+        /// Too much waits to be logged.
+        case refused
+    }
+
+    /// What an entry means for those who wait.
+    public struct Settlement: Sendable {
+        /// The batch that the entry holds.
+        public var applied: Batch?
+        /// Were not applied and never will be.
+        public var replaced: [Batch] = []
+        /// A snapshot passed over their entries, so their outcome is unknown.
+        public var unknown: [Batch] = []
+    }
+
+    /// How long writes may make a record.
+    private struct Reach {
+        /// The size of the largest write among those that rewrite the record.
+        var written: UInt32 = 0
+        /// By which the others make it longer, all together.
+        var growth: UInt32 = 0
+
+        init(written: Int = 0, growth: Int = 0) {
+            self.written = UInt32(min(written, recordBytesMax))
+            self.growth = UInt32(min(growth, recordBytesMax))
+        }
+
+        mutating func add(_ other: Reach) {
+            written = max(written, other.written)
+            growth = min(growth + other.growth, UInt32(recordBytesMax))
+        }
+
+        /// From so many bytes.
+        func size(from present: Int) -> Int {
+            min(max(present, Int(written)) + Int(growth), recordBytesMax)
+        }
+    }
+
+    /// The writes under way to the keys of one slot.
+    private struct Writes {
+        /// The number of the last batch with one.
+        var last: UInt32
+        var reach = Reach()
+        /// The reach of those from the batch `recentFrom` on: what `reach` falls to when that one is done.
+        var recent = Reach()
+        var recentFrom: UInt32
+
+        init(last: UInt32) { (self.last, recentFrom) = (last, last) }
+    }
+
+    /// The oldest first. Those before `head` are done, and cut off now and then.
+    private var batches: [Batch] = []
+    private var head = 0
+    /// The first that is in no log yet.
+    private var firstUnlogged = 0
+    /// The number of `batches[0]`; numbers rise by one from batch to batch, and wrap around.
+    private var firstNumber: UInt32 = 0
+    /// By the hash of a key: what is written to it, or to another key of that slot. A read may ride for
+    /// another key's sake, and never misses a write of its own. Empty until the first write: most replicas
+    /// follow.
+    private var writes: [Writes] = []
+    /// Bytes of the writes that are in no log yet.
+    public private(set) var unloggedBytes = 0
+    /// The count covers all batches.
+    private var aloneCount = 0
+
+    public init() {}
+
+    public var isEmpty: Bool { head == batches.count }
+    public var hasUnlogged: Bool { firstUnlogged < batches.count }
+    public var hasLogged: Bool { head < firstUnlogged }
+    public var loggedCount: Int { firstUnlogged - head }
+    /// Whether `takeAlone` may find something.
+    public var hasAlone: Bool { aloneCount > 0 }
+    /// Whether a controller's command is under way.
+    public var hasCommands: Bool {
+        batches[head...].contains { $0.waiters.contains { $0.slot == Waiter.commandSlot } }
+    }
+    public var writeCount: Int { batches[head...].reduce(0) { $0 + $1.count } }
+    public var readCount: Int { batches[head...].reduce(0) { $0 + $1.reads.count } }
+
+    // MARK: Coming
+
+    /// Takes a write; `keyHash` is nil for commands, which no read waits for. False: too much
+    /// waits. `recordBytes`: of records that it reads and rewrites. `recordCount`: that it names.
+    public mutating func write(
+        _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, _ waiter: Waiter,
+        recordBytes: Int = 0, recordCount: Int = 1
+    ) -> Bool {
+        guard unloggedBytes + operation.count <= Self.unloggedBytesMax else { return false }
+        if !hasUnlogged
+            || batches[batches.count - 1].recordCount + recordCount > Self.entryOperationsMax
+            || batches[batches.count - 1].workBytes + operation.count + recordBytes
+                > Self.entryBytes
+        {
+            batches.append(Batch())
+        }
+        batches[batches.count - 1].append(operation, waiter)
+        batches[batches.count - 1].recordBytes += recordBytes
+        batches[batches.count - 1].recordCount += recordCount
+        if waiter.acks == .leader {
+            batches[batches.count - 1].aloneCount += 1
+            aloneCount += 1
+        }
+        unloggedBytes += operation.count
+        if let keyHash { extendReach(Reach(written: operation.count), in: Self.slot(keyHash)) }
+        return true
+    }
+
+    /// Takes a command that gets an entry to itself. False: too much waits.
+    public mutating func writeAlone(_ command: UnsafeRawBufferPointer, _ waiter: Waiter) -> Bool {
+        write(command, keyHash: nil, waiter, recordCount: Self.entryOperationsMax + 1)
+    }
+
+    /// Starts an entry for operations that must be committed together, and returns its index. `last`: of the log.
+    public mutating func beginEntry(after last: LogIndex) -> LogIndex {
+        batches.append(Batch())
+        batches[batches.count - 1].begin()
+        return LogIndex(last.rawValue + UInt64(unlogged.count))
+    }
+
+    /// Adds an operation to that entry, whatever its size. No read waits for it.
+    public mutating func extendEntry(_ operation: UnsafeRawBufferPointer, _ waiter: Waiter) {
+        batches[batches.count - 1].append(operation, waiter)
+        batches[batches.count - 1].recordCount += 1
+        unloggedBytes += operation.count
+    }
+
+    /// Ensures that an entry is logged, an empty one if there are no writes: whatever is written later has a
+    /// higher sequencer.
+    public mutating func mark(_ waiter: Waiter? = nil) {
+        if !hasUnlogged {
+            batches.append(Batch())
+            batches[batches.count - 1].begin()
+        }
+        if let waiter { batches[batches.count - 1].marks.append(waiter) }
+    }
+
+    /// Takes an update or a transaction with the records that it depends on.
+    public mutating func update(
+        _ operation: UnsafeRawBufferPointer, _ subjects: [Subject], _ waiter: Waiter,
+        recordCount: Int = 1
+    ) -> UpdatePlace {
+        var (recordBytes, answerBytes) = (0, 0)
+        for subject in subjects {
+            let size = size(of: subject)
+            recordBytes += 2 * size
+            if subject.demand.answersValue { answerBytes += size }
+        }
+        guard answerBytes == 0 || answersUnderWay < Self.answerBytesMax else { return .full }
+        guard
+            write(
+                operation, keyHash: nil, waiter, recordBytes: recordBytes, recordCount: recordCount)
+        else {
+            return .refused
+        }
+        batches[batches.count - 1].answerBytes += answerBytes
+        for subject in subjects {
+            extendReach(
+                Reach(written: subject.demand.written, growth: subject.demand.growth),
+                in: Self.slot(subject.keyHash))
+        }
+        return .taken
+    }
+
+    /// Writes under way may make the record longer than it is now.
+    private func size(of subject: Subject) -> Int {
+        guard lastWriter(subject.keyHash) != nil else { return subject.presentBytes }
+        return writes[Self.slot(subject.keyHash)].reach.size(from: subject.presentBytes)
+    }
+
+    private var answersUnderWay: Int { batches[head...].reduce(0) { $0 + $1.answerBytes } }
+
+    /// The newest batch writes to a key of the slot.
+    private mutating func extendReach(_ reach: Reach, in slot: Int) {
+        if writes.isEmpty {
+            writes = Array(repeating: Writes(last: firstNumber &- 1), count: Self.slotCount)
+        }
+        let number = firstNumber &+ UInt32(batches.count - 1)
+        var known = writes[slot]
+        if place(of: known.last) == nil {
+            known = Writes(last: number)
+        } else if place(of: known.recentFrom) == nil {
+            (known.reach, known.recent, known.recentFrom) = (known.recent, Reach(), number)
+        }
+        known.last = number
+        known.reach.add(reach)
+        known.recent.add(reach)
+        writes[slot] = known
+    }
+
+    /// Takes a read if a write of its key is under way. `presentBytes`: of the record as it is now, which
+    /// the writes in front of the read may leave as it is.
+    public mutating func read(
+        _ operation: UnsafeRawBufferPointer, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
+    ) -> ReadPlace {
+        guard let writer = lastWriter(keyHash) else { return .now }
+        guard batches[writer].answerBytes < Self.answerBytesMax else { return .full }
+        batches[writer].answerBytes += writes[Self.slot(keyHash)].reach.size(from: presentBytes)
+        batches[writer].reads.append(
+            Read(place: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
+        return .taken
+    }
+
+    /// Takes a read of several keys, behind the last pending write to any of them.
+    public mutating func read(
+        _ operation: UnsafeRawBufferPointer, of subjects: [Subject], _ waiter: Waiter
+    ) -> ReadPlace {
+        guard let writer = subjects.compactMap({ lastWriter($0.keyHash) }).max() else {
+            return .now
+        }
+        guard batches[writer].answerBytes < Self.answerBytesMax else { return .full }
+        let answerBytes = subjects.reduce(0) { $0 + size(of: $1) }
+        batches[writer].answerBytes += answerBytes
+        batches[writer].reads.append(
+            Read(place: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
+        return .taken
+    }
+
+    /// Whether the next entry has a write of the key with this hash, or of one in its slot.
+    public func willWrite(_ keyHash: UInt64) -> Bool {
+        lastWriter(keyHash).map { $0 >= firstUnlogged } ?? false
+    }
+
+    /// Whether a write of the key with this hash may be under way.
+    public func isWritten(_ keyHash: UInt64) -> Bool { lastWriter(keyHash) != nil }
+
+    public func isWritten(_ key: StorageKey) -> Bool {
+        !isEmpty && isWritten(stableHash(key.bytes))
+    }
+
+    private func lastWriter(_ keyHash: UInt64) -> Int? {
+        guard !isEmpty, !writes.isEmpty else { return nil }
+        return place(of: writes[Self.slot(keyHash)].last)
+    }
+
+    /// Nil for a batch that is done. One that was refused shares its number with the next, and numbers wrap
+    /// around: a read may wait without need.
+    private func place(of number: UInt32) -> Int? {
+        let place = Int(number &- firstNumber)
+        return place >= head && place < batches.count ? place : nil
+    }
+
+    /// Writes are tracked by slot, not by key.
+    public static func slot(_ keyHash: UInt64) -> Int { Int(keyHash % UInt64(slotCount)) }
+
+    // MARK: Logging
+
+    /// The batches to be proposed.
+    public var unlogged: ArraySlice<Batch> { batches[firstUnlogged...] }
+
+    /// The payload of the entry for one of `unlogged`, by its index there. Its first operation gets the
+    /// sequencer `base`. Once per batch.
+    public mutating func takePayload(of place: Int, base: Sequencer) -> Bytes {
+        precondition(place >= firstUnlogged)
+        return batches[place].takePayload(base: base)
+    }
+
+    /// All of `unlogged` are in the log, one after the other from `first` on.
+    public mutating func didLog(from first: LogPosition, at now: Instant) {
+        var index = first.index
+        while firstUnlogged < batches.count {
+            batches[firstUnlogged].position = LogPosition(index: index, term: first.term)
+            batches[firstUnlogged].proposed = now
+            firstUnlogged += 1
+            index = index.next()
+        }
+        unloggedBytes = 0
+    }
+
+    /// Takes note of writes that only the own disk is known to have, up to `stored`, and returns those that may be
+    /// answered so. The others are answered when they are applied: those up to `committed`, which is now; all, while
+    /// the oldest that is under way has been so for longer than `lagMax`, for a leader may die; what was admitted while a
+    /// command to shards was pending, which may take the key away; and what comes behind a read, which the next leader would answer
+    /// with the write.
+    ///
+    /// Precondition: the log's writer leads, in the term of `stored`, and no other can.
+    public mutating func takeAlone(
+        through stored: LogPosition, committed: LogIndex, lagMax: Nanoseconds, at now: Instant
+    ) -> [(waiter: Waiter, sequencer: Sequencer)] {
+        var answers: [(waiter: Waiter, sequencer: Sequencer)] = []
+        guard hasAlone, hasLogged, now - batches[head].proposed <= lagMax else { return [] }
+        for place in head..<firstUnlogged {
+            let position = batches[place].position
+            guard position.term == stored.term, position.index <= stored.index,
+                !batches[place].hasOwn, !batches[place].isAdmissionOutdated
+            else { break }
+            let firstRead = batches[place].reads.first?.place
+            if position.index > committed, batches[place].aloneCount > 0 {
+                takeAlone(from: place, before: firstRead ?? batches[place].count, into: &answers)
+            }
+            if firstRead != nil { break }
+        }
+        return answers
+    }
+
+    private mutating func takeAlone(
+        from place: Int, before end: Int,
+        into answers: inout [(waiter: Waiter, sequencer: Sequencer)]
+    ) {
+        let base = batches[place].base
+        for number in 0..<end {
+            let waiter = batches[place].waiters[number]
+            guard waiter.acks == .leader, !waiter.isTold else { continue }
+            answers.append((waiter, base.advanced(by: UInt32(number))))
+            batches[place].waiters[number].isTold = true
+            batches[place].aloneCount -= 1
+            aloneCount -= 1
+        }
+    }
+
+    // MARK: Leaving
+
+    /// Removes the requests that the committed entry at `position` settles. Call it for each entry, in log order.
+    public mutating func settle(_ position: LogPosition) -> Settlement {
+        var settlement = Settlement()
+        while hasLogged {
+            let own = batches[head].position
+            if own == position {
+                settlement.applied = removeFirst()
+            } else if own.index < position.index {
+                settlement.unknown.append(removeFirst())
+            } else if own.index == position.index || own.term < position.term {
+                // Behind a committed entry none of a lower term is ever committed, and what a leader
+                // logged behind a replaced entry is replaced with it.
+                while hasLogged, batches[head].position.term == own.term {
+                    settlement.replaced.append(removeFirst())
+                }
+            } else {
+                break
+            }
+        }
+        return settlement
+    }
+
+    /// Takes out what was logged and is not settled.
+    public mutating func removeLogged() -> [Batch] {
+        var removed: [Batch] = []
+        while hasLogged { removed.append(removeFirst()) }
+        return removed
+    }
+
+    /// Takes out what is in no log.
+    public mutating func removeUnlogged() -> [Batch] {
+        let removed = Array(unlogged)
+        for batch in removed { aloneCount -= batch.aloneCount }
+        batches.removeSubrange(firstUnlogged...)
+        unloggedBytes = 0
+        if hasLogged, !removed.isEmpty { reindexWrites(removed: UInt32(removed.count)) }
+        return removed
+    }
+
+    /// A slot names only its last writer. If that batch was removed, any remaining batch may write to the slot, so
+    /// reads wait for all of them.
+    private mutating func reindexWrites(removed: UInt32) {
+        let firstRemoved = firstNumber &+ UInt32(batches.count)
+        for slot in writes.indices where writes[slot].last &- firstRemoved < removed {
+            var restored = Writes(last: firstRemoved &- 1)
+            (restored.reach, restored.recent) = (writes[slot].reach, writes[slot].reach)
+            writes[slot] = restored
+        }
+    }
+
+    private mutating func removeFirst() -> Batch {
+        let batch = batches[head]
+        aloneCount -= batch.aloneCount
+        batches[head] = Batch()
+        head += 1
+        if batch.hasOwn {
+            // Batches before an outdated one are outdated already.
+            for place in (head..<batches.count).reversed() {
+                if batches[place].isAdmissionOutdated { break }
+                batches[place].isAdmissionOutdated = true
+            }
+        }
+        if isEmpty || head > 1_024 {
+            batches.removeFirst(head)
+            firstNumber &+= UInt32(head)
+            firstUnlogged -= head
+            head = 0
+        }
+        return batch
+    }
+}

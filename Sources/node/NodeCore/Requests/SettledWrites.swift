@@ -1,0 +1,161 @@
+// Which numbered writes took effect lately: so that a new leader can tell what became of those that its
+// predecessor has not answered.
+
+import KVBase
+import ShardCore
+
+/// Kept by every replica as it applies its log, in memory only.
+///
+/// A write may be logged in one term (`RequestNumber.leaderTerm`). Once a leader of a later term has applied
+/// an entry of its own, what it does not find in its log will never take effect. It may also have forgotten
+/// the write, or never have applied it by itself; then it says that it does not know.
+public struct SettledWrites: Sendable {
+    /// How a write ended for good that a former leader had logged and this one applied.
+    public struct Outcome: Sendable {
+        /// Its condition did not hold.
+        public var error: DatabaseError?
+        public var found: Bool
+        public var sequencer: Sequencer
+        /// The response of an update or a transaction.
+        public var answer: Bytes
+        /// What reads in front of it have to see; nil when that is not known.
+        public var previous: PreviousRecord?
+
+        public init(
+            error: DatabaseError?, found: Bool, sequencer: Sequencer, answer: Bytes = [],
+            previous: PreviousRecord?
+        ) {
+            self.error = error
+            self.found = found
+            self.sequencer = sequencer
+            self.answer = answer
+            self.previous = previous
+        }
+    }
+
+    /// The record of a key before a write.
+    public struct PreviousRecord: Sendable {
+        /// `.zero`: there was none.
+        public var sequencer: Sequencer
+        /// As `look` answers it.
+        public var value: Bytes
+        /// So many bytes of that stand in front of what `get` answers.
+        public var headByteCount: Int
+
+        public init(sequencer: Sequencer, value: Bytes, headByteCount: Int = 1) {
+            self.sequencer = sequencer
+            self.value = value
+            self.headByteCount = headByteCount
+        }
+    }
+
+    public enum Fate: Sendable {
+        /// It took no effect and never will: it may be sent again.
+        case never
+        case ended(Outcome)
+        case unknown
+    }
+
+    /// A write, whatever the term.
+    private struct Name: Hashable {
+        var router: UInt64
+        var serial: UInt32
+    }
+
+    /// Most writes in each of the two lists: those of a second under full load.
+    private static let countMax = 32_768
+    /// How many are remembered however old they are.
+    private static let countKept = 1_024
+    /// Each start of a router counts as a new one.
+    private static let routersMax = 4_096
+    /// Most bytes of answers, and of records before writes.
+    public static let outcomeBytesMax = 32 << 20
+    /// Twice as long as a router waits for an answer, unless it is told otherwise.
+    public static let ageInterval = Nanoseconds.seconds(10)
+
+    /// In the order of the log, without a gap from the first one on; `older` comes before `recent`.
+    private var older: [Name] = []
+    private var recent: [Name] = []
+    /// By router: the serial of its last write that was dropped from the lists. All its later writes are in them, so
+    /// a busy router does not cost a quiet one its history. For look-up only.
+    private var lastForgotten: [UInt64: UInt32] = [:]
+    /// The lists have every write of the routers that `lastForgotten` lacks.
+    private var isWhole: Bool
+    private var outcomes: [Name: Outcome] = [:]
+    private var outcomeBytes = 0
+    private var agedAt = Instant.origin
+    /// They were there when `age` looked last.
+    private var areOutcomesOld = false
+
+    /// `isWhole`: the replica has applied nothing yet.
+    public init(isWhole: Bool) { self.isWhole = isWhole }
+
+    /// Records, in log order, a write that took effect or failed its condition. Retryable
+    /// rejections are not recorded.
+    public mutating func record(_ number: RequestNumber) {
+        if recent.count >= Self.countMax { forgetOlder() }
+        recent.append(Name(router: number.router, serial: number.serial))
+    }
+
+    /// Records the outcome of a write logged by a former leader. It counts as unknown if the
+    /// response is too large to retain.
+    public mutating func record(_ outcome: Outcome, of number: RequestNumber) {
+        var outcome = outcome
+        guard outcomeBytes + outcome.answer.count <= Self.outcomeBytesMax else { return }
+        outcomeBytes += outcome.answer.count
+        let bytes = outcome.previous?.value.count ?? 0
+        if outcomeBytes + bytes > Self.outcomeBytesMax {
+            outcome.previous = nil
+        } else {
+            outcomeBytes += bytes
+        }
+        outcomes[Name(router: number.router, serial: number.serial)] = outcome
+    }
+
+    /// Gives back the memory of a burst, in time; to be called every second.
+    public mutating func age(at now: Instant) {
+        guard now - agedAt >= Self.ageInterval else { return }
+        agedAt = now
+        if areOutcomesOld { forgetOutcomes() }
+        areOutcomesOld = !outcomes.isEmpty
+        guard older.count + recent.count > 2 * Self.countKept else { return }
+        if recent.count >= Self.countKept {
+            forgetOlder()
+        } else {
+            forget(older.dropLast(Self.countKept))
+            older = Array(older.suffix(Self.countKept))
+        }
+    }
+
+    private mutating func forgetOlder() {
+        forget(older[...])
+        older = recent
+        recent = []
+    }
+
+    private mutating func forget(_ names: ArraySlice<Name>) {
+        if lastForgotten.count > Self.routersMax { (lastForgotten, isWhole) = ([:], false) }
+        // A router's writes come in runs, of which only the last one matters.
+        for index in names.indices
+        where index + 1 == names.endIndex || names[index + 1].router != names[index].router {
+            lastForgotten[names[index].router] = names[index].serial
+        }
+    }
+
+    private mutating func forgetOutcomes() { (outcomes, outcomeBytes) = ([:], 0) }
+
+    /// What became of the writes, in their order. Precondition: the replica leads in the term of the inquiry,
+    /// and has applied an entry of it.
+    public func fates(of inquiry: WriteInquiry) -> [Fate] {
+        let known = Set((older + recent).lazy.filter { $0.router == inquiry.router }.map(\.serial))
+        let forgotten = lastForgotten[inquiry.router]
+        return inquiry.writes.map { write in
+            let name = Name(router: inquiry.router, serial: write.serial)
+            if let outcome = outcomes[name] { return .ended(outcome) }
+            let isCovered =
+                forgotten == nil && isWhole
+                || write.after != 0 && (forgotten == write.after || known.contains(write.after))
+            return isCovered && !known.contains(write.serial) ? .never : .unknown
+        }
+    }
+}

@@ -1,0 +1,127 @@
+// Frames of requests for which no turn had time yet.
+
+import KVBase
+
+/// What is left of the frames of one connection, in their order.
+public struct UnreadFrames {
+    /// Whether a frame is for groups with a leader, and when it came (`Waiter.received`).
+    public typealias Label = (isLed: Bool, received: UInt32)
+
+    /// Twice what a router leaves unanswered at one node.
+    static let bytesMax = 128 << 20
+    /// Each takes about 100 bytes beside its content.
+    static let framesMax = 500_000
+
+    private var frames: [(rest: ArraySlice<UInt8>, label: Label)] = []
+    /// Frames before it are read; cut off when they are half of all.
+    private var head = 0
+    public private(set) var byteCount = 0
+
+    public init() {}
+
+    public var isEmpty: Bool { byteCount == 0 }
+
+    /// `rest`: not empty.
+    public mutating func append(_ rest: UnsafeRawBufferPointer, _ label: Label)
+        throws(DatabaseError)
+    {
+        guard byteCount + rest.count <= Self.bytesMax, frames.count - head < Self.framesMax else {
+            throw DatabaseError(.overloaded, "the node's request queue is full")
+        }
+        byteCount += rest.count
+        frames.append((Bytes(rest)[...], label))
+    }
+
+    /// Has `body` read one request after the other for as long as it accepts them, and returns how many it did. They
+    /// all stay. One that cannot be read is the last and counts, so that a caller that reads that many meets the error.
+    public func look(
+        atMost countMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
+    ) -> Int {
+        var (count, goesOn) = (0, true)
+        for (frame, label) in frames[head...] {
+            guard goesOn, count < countMax else { break }
+            frame.withUnsafeBytes { bytes in
+                var reader = ByteReader(bytes)
+                while goesOn, count < countMax, !reader.isAtEnd {
+                    let isAccepted = try? body(&reader, label)
+                    if isAccepted != false { count += 1 }
+                    goesOn = isAccepted == true
+                }
+            }
+        }
+        return count
+    }
+
+    /// Has `body` read the requests that begin in the first `bytesMax`, and takes those out that it has dealt with.
+    /// Returns how many of them stay. One that cannot be read is the last and counts, as in `look`.
+    public mutating func sift(
+        bytesMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
+    ) -> Int {
+        var (count, room, index) = (0, bytesMax, head)
+        while index < frames.count, room > 0 {
+            let label = frames[index].label
+            var staying: [Range<Int>] = []
+            let passed = frames[index].rest.withUnsafeBytes { bytes in
+                var (reader, passed) = (ByteReader(bytes), 0)
+                while !reader.isAtEnd, passed < room {
+                    guard let isDone = try? body(&reader, label) else {
+                        (count, room) = (count + 1, 0)
+                        break
+                    }
+                    let end = bytes.count - reader.remaining
+                    if !isDone { staying.append(passed..<end) }
+                    passed = end
+                }
+                return passed
+            }
+            keep(staying, ofFirst: passed, in: index)
+            (count, room, index) = (count + staying.count, room - passed, index + 1)
+        }
+        dropReadFrames()
+        return count
+    }
+
+    /// Those that stay move up to the rest of the frame, which may be far too long to be moved in each round.
+    private mutating func keep(_ staying: [Range<Int>], ofFirst passed: Int, in index: Int) {
+        var frame = exchange(&frames[index].rest, with: [])
+        var start = passed
+        frame.withUnsafeMutableBytes { bytes in
+            for range in staying.reversed() {
+                start -= range.count
+                guard start != range.lowerBound else { continue }
+                UnsafeMutableRawBufferPointer(rebasing: bytes[start...])
+                    .copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[range]))
+            }
+        }
+        if start < frame.count { frames[index].rest = frame.dropFirst(start) }
+        byteCount -= start
+    }
+
+    /// Gives frame after frame to `body`, until that leaves some of one.
+    public mutating func read(
+        _ body: (inout ByteReader, Label) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        defer { dropReadFrames() }
+        while head < frames.count {
+            let (frame, label) = frames[head]
+            let left = try frame.withUnsafeBytes { bytes in
+                Result { () throws(DatabaseError) -> Int in
+                    var reader = ByteReader(bytes)
+                    try body(&reader, label)
+                    return reader.remaining
+                }
+            }.get()
+            byteCount -= frame.count - left
+            frames[head].rest = left == 0 ? [] : frame.suffix(left)
+            guard left == 0 else { return }
+            head += 1
+        }
+    }
+
+    private mutating func dropReadFrames() {
+        while head < frames.count, frames[head].rest.isEmpty { head += 1 }
+        guard 2 * head >= frames.count else { return }
+        frames.removeFirst(head)
+        head = 0
+    }
+}

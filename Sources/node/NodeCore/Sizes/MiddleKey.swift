@@ -1,0 +1,100 @@
+// The key that halves a shard's bytes and those that quarter them, found in one pass in bounded memory.
+
+import KVBase
+import ShardCore
+
+/// Is told every record of a shard in order of key; knows at the end where half of the bytes lie
+/// below.
+///
+/// Marks are set along the way, one in each *stride* of bytes; when there are too many, every other
+/// one is dropped and the stride doubled. So the nearest mark is at most a stride off, which is
+/// below 1/250 of all bytes, and one record more; in a HASH table one virtual range more.
+public struct MiddleKey: Sendable {
+    private static let marksMax = 512
+    /// The limit for all marks together, so long keys leave fewer marks.
+    private static let markBytesMax = 4 << 20
+    /// Keys that have more in common make no cut, so that a report stays small.
+    static let keyBytesMax = 64 << 10
+
+    struct Mark: Sendable {
+        var cut: Bytes
+        var below: UInt64
+    }
+
+    private let partitioning: Partitioning
+    private(set) var marks: [Mark] = []
+    private var markBytes = 0
+    private var stride: UInt64
+    private var nextMark: UInt64 = 1
+    /// Set while a cut is wanted: how the key of the record before begins.
+    private var left: Bytes?
+    private var total: UInt64 = 0
+    /// The key of the newest record, and its bytes.
+    private(set) var last: Bytes = []
+    private(set) var lastBytes: UInt64 = 0
+
+    /// `stride`: the initial one, above zero.
+    public init(_ partitioning: Partitioning, stride: UInt64 = 1) {
+        self.partitioning = partitioning
+        self.stride = stride
+    }
+
+    public mutating func add(_ routedKey: UnsafeRawBufferPointer, bytes: UInt64) {
+        if let known = left { cut(behind: known, before: routedKey) }
+        total += bytes
+        if last.count == routedKey.count {
+            last.withUnsafeMutableBytes { $0.copyMemory(from: routedKey) }
+        } else {
+            last.removeAll(keepingCapacity: true)
+            last += UnsafeRawBufferPointer(rebasing: routedKey.prefix(Self.keyBytesMax))
+        }
+        lastBytes = bytes
+        // In HASH tables only the virtual range counts, and that is still the one noted.
+        if total >= nextMark, left == nil || partitioning == .range {
+            left = Bytes(routedKey.prefix(Self.keyBytesMax + 1))
+        }
+    }
+
+    /// The cut that is nearest to the half; nil when there is none.
+    public var key: Bytes? { Self.middle(of: marks, total: total)?.cut }
+
+    static func middle(of marks: [Mark], total: UInt64) -> Mark? {
+        func distance(_ mark: Mark) -> UInt64 {
+            max(2 * mark.below, total) - min(2 * mark.below, total)
+        }
+        return marks.min { distance($0) < distance($1) }
+    }
+
+    /// Where the bytes lie.
+    public var spread: KeySpread {
+        KeySpread(
+            marks.lazy.map { ($0.cut, $0.below) }, greatest: last, own: lastBytes, of: total)
+    }
+
+    private mutating func cut(behind known: Bytes, before routedKey: UnsafeRawBufferPointer) {
+        let right = UnsafeRawBufferPointer(rebasing: routedKey.prefix(Self.keyBytesMax + 1))
+        let cut: Bytes? = known.withUnsafeBytes { known in
+            guard RoutedCut.isPossible(known, right, partitioning) else { return nil }
+            return RoutedCut.key(between: known, right, partitioning)
+        }
+        guard let cut, cut.count <= Self.keyBytesMax else { return }
+        left = nil
+        marks.append(Mark(cut: cut, below: total))
+        markBytes += cut.count
+        if marks.count == Self.marksMax || markBytes > Self.markBytesMax {
+            stride = max(2 * stride, total / UInt64(marks.count / 2))
+            thin()
+        }
+        nextMark = total + stride
+    }
+
+    /// Keeps one mark in each stride.
+    private mutating func thin() {
+        var kept: [Mark] = []
+        for mark in marks where kept.last.map({ mark.below - $0.below >= stride }) ?? true {
+            kept.append(mark)
+        }
+        marks = kept
+        markBytes = kept.reduce(0) { $0 + $1.cut.count }
+    }
+}

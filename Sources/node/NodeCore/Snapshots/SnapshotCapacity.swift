@@ -1,0 +1,88 @@
+// Whether the rest of a snapshot transfer fits on the target's disk.
+
+import KVBase
+import ShardCore
+
+public struct SnapshotCapacity: Sendable {
+    public enum Verdict: Sendable { case fits, fitsWithoutOldRecords, doesNotFit }
+
+    /// For the rest of the copy.
+    public var neededBytes: UInt64 = 0
+    /// The free space of the file system.
+    public var freeBytes: UInt64 = 0
+    /// The part of that which the copy must leave alone.
+    public var reservedBytes: UInt64 = 0
+    /// Free space within the engine's files.
+    public var reusableBytes: UInt64 = 0
+    /// The disk space of the records that the copy replaces.
+    public var oldBytes: UInt64 = 0
+    /// Deleting records makes their space reusable, but does not return it to the file system.
+    public var engineKeepsSpace = false
+
+    public init() {}
+
+    public var availableBytes: UInt64 { freeBytes - min(freeBytes, reservedBytes) + reusableBytes }
+
+    public var verdict: Verdict {
+        if neededBytes <= availableBytes { return .fits }
+        var after = self
+        if engineKeepsSpace { after.reusableBytes += oldBytes } else { after.freeBytes += oldBytes }
+        return neededBytes <= after.availableBytes ? .fitsWithoutOldRecords : .doesNotFit
+    }
+}
+
+/// Decides, lease by lease, whether a snapshot transfer copies, waits, or first drops the replica's old records.
+public struct SnapshotAdmission: Sendable {
+    /// Asked for even when the estimate of the group's size is used up.
+    private static let neededBytesMin: UInt64 = 1 << 20
+    /// A shorter lack of room, as during a compaction, costs no records.
+    private static let dropAfter = Nanoseconds.seconds(3)
+    /// The interval doubles while the shortage lasts, since each release costs checkpoints.
+    private static let releaseIntervals = Nanoseconds.seconds(5)...Nanoseconds.seconds(300)
+
+    /// What other snapshot transfers must leave to this one; 0 while it may not copy.
+    public private(set) var claimedBytes: UInt64 = 0
+    public private(set) var shortage: SpaceShortage?
+    public private(set) var shouldDropRecords = false
+    /// The disk should free the space that its log and engines no longer need. They do so by themselves only when
+    /// they are written to, which a replica that waits for its copy is not.
+    public private(set) var shouldReleaseSpace = false
+    private var nextRelease = Instant.origin
+    private var releaseInterval = releaseIntervals.lowerBound
+    private var groupBytes: UInt64 = 0
+    private var droppableSince: Instant?
+
+    public init() {}
+
+    /// Sets `room.neededBytes` itself. `copiedBytes`: the disk space of the copy so far. `otherClaims`: on the same disk.
+    public mutating func review(
+        _ lease: SnapshotLease, room: SnapshotCapacity, copiedBytes: UInt64, otherClaims: UInt64,
+        now: Instant
+    ) {
+        groupBytes = lease.isSizeComplete ? lease.groupBytes : max(groupBytes, lease.groupBytes)
+        var room = room
+        room.neededBytes = max(Self.neededBytesMin, groupBytes - min(groupBytes, copiedBytes))
+        let available = room.availableBytes - min(room.availableBytes, otherClaims)
+        let fits = room.neededBytes <= available
+        claimedBytes = fits ? room.neededBytes : 0
+        shortage =
+            fits ? nil : SpaceShortage(neededBytes: room.neededBytes, availableBytes: available)
+        shouldReleaseSpace = !fits && now >= nextRelease
+        if fits { releaseInterval = Self.releaseIntervals.lowerBound }
+        if shouldReleaseSpace {
+            nextRelease = now + releaseInterval
+            releaseInterval = min(releaseInterval * 2, Self.releaseIntervals.upperBound)
+        }
+        // Other snapshot transfers free their old records when they end.
+        let isDroppable =
+            room.verdict == .fitsWithoutOldRecords && otherClaims == 0 && lease.hasMajority
+            && lease.isSizeComplete && !lease.isPaused
+        droppableSince = isDroppable ? droppableSince ?? now : nil
+        shouldDropRecords = now - (droppableSince ?? now) >= Self.dropAfter
+        if shouldDropRecords {
+            // The drop makes the rest of the log useless.
+            releaseInterval = Self.releaseIntervals.lowerBound
+            nextRelease = min(nextRelease, now + releaseInterval)
+        }
+    }
+}

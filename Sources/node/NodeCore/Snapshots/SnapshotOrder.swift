@@ -1,0 +1,57 @@
+// Whether the target of a snapshot transfer is to copy, as follows from the leader's leases.
+
+import KVBase
+import ReplicationCore
+
+public struct SnapshotOrder: Sendable {
+    private static let resyncRetry = Nanoseconds.seconds(60)
+
+    /// A suspect replica asks for no snapshot transfer before then.
+    public private(set) var resyncDue = Instant.origin
+    /// Without one the copy is dormant, and the replica goes on with its old records.
+    public private(set) var current: (lease: SnapshotLease, leader: NodeID, heard: Instant)?
+    /// Repetitions of that lease may still be on their way.
+    private var finished: (lease: UInt64, position: LogPosition)?
+
+    public init() {}
+
+    /// Returns the position to report if the lease is fulfilled. `usable`: how far the replica has applied its log; nil
+    /// if that does not count, because its records are suspect or are being replaced.
+    public mutating func receive(
+        _ lease: SnapshotLease, from leader: NodeID, usable: LogPosition?, now: Instant
+    ) -> LogPosition? {
+        if let finished, finished.lease == lease.id { return finished.position }
+        current = (lease, leader, now)
+        guard let usable, usable.index >= lease.floor else { return nil }
+        finish(at: usable)
+        return usable
+    }
+
+    public mutating func finish(at position: LogPosition) {
+        if let order = current.take() { finished = (order.lease.id, position) }
+    }
+
+    /// For a suspect replica whose copy does not fit. True if it is to return to the log for a while: its group commits
+    /// nothing without it, not even the deletes that would make room.
+    public mutating func postponeResync(applied: LogIndex, now: Instant) -> Bool {
+        guard let lease = current?.lease, !lease.hasMajority, applied >= lease.floor else {
+            return false
+        }
+        resyncDue = now + Self.resyncRetry
+        return true
+    }
+
+    public mutating func drop() { current = nil }
+
+    /// Drops a lease that has run out, or that the log has made unnecessary.
+    public mutating func expire(usable: LogPosition?, isLeader: Bool, now: Instant) {
+        guard let (lease, _, heard) = current else { return }
+        let isReached = usable.map { $0.index >= lease.floor } ?? false
+        if isReached || isLeader || now - heard > SnapshotLease.duration { drop() }
+    }
+
+    /// Whether a partial copy with this newest view is still worth keeping.
+    public func needsCopy(at view: LogPosition, applied: LogPosition) -> Bool {
+        current != nil || applied.index < view.index && applied.term <= view.term
+    }
+}

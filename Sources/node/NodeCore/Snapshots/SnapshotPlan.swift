@@ -1,0 +1,132 @@
+// The target's side of a snapshot transfer: what to pull next, and in which order answers become durable.
+
+import KVBase
+import ReplicationCore
+
+/// One pull at a time runs beside one step at a time. After a crash between any two steps, a new plan continues
+/// from the progress that was stored last.
+public struct SnapshotPlan<Block> {
+    public enum Step {
+        case store(SnapshotPullProgress)
+        /// Durably. `cleared` is deleted first.
+        case ingest(cleared: KeyRangeSet, blocks: [Block])
+        case install(GroupState, sweeps: KeyRangeSet)
+    }
+
+    /// Consecutive answers whose keys ascend.
+    private struct Answers: PullSummary {
+        var kind: SnapshotResponse.Kind
+        var before: SnapshotPullProgress
+        var after: SnapshotPullProgress
+        var cleared: KeyRangeSet
+        var byteCount = 0
+        /// Comes with the last answer of the snapshot transfer.
+        var state: GroupState?
+
+        mutating func append(_ next: Answers) {
+            (after, state) = (next.after, next.state)
+            byteCount += next.byteCount
+        }
+    }
+
+    /// Includes answers that are not durable yet.
+    public private(set) var pulled: SnapshotPullProgress
+    public private(set) var stored: SnapshotPullProgress
+    /// What remains to write the oldest slice. The first one is under way or next.
+    public private(set) var steps: [Step] = []
+    private var slices = SlicePipeline<Answers, Block>()
+    private var isComplete = false
+    /// The scan gets an eighth of what changes took before the next round, so that it ends.
+    private var scanBytesOwed = 0
+    private let began: Instant
+    private var lastRound: Instant
+
+    public init(resuming progress: SnapshotPullProgress = SnapshotPullProgress(), now: Instant) {
+        (pulled, stored) = (progress, progress)
+        (began, lastRound) = (now, now)
+        // A slice may have been ingested after the progress was stored, with records that were deleted since.
+        if progress.hasBegun, !progress.missing.isEmpty {
+            slices.append(
+                [],
+                Answers(kind: .scan, before: progress, after: progress, cleared: progress.missing))
+            slices.close()
+            steps = [.ingest(cleared: progress.missing, blocks: [])]
+        }
+    }
+
+    // MARK: Pulling
+
+    public var wantsPull: Bool { !isComplete && slices.hasRoom }
+
+    /// Changes are not paced: a group that is written faster than the pace would never be copied.
+    public var expectsChanges: Bool { pulled.round != nil || pulled.missing.isEmpty }
+
+    public func query(for target: ReplicaID, floor: LogIndex, now: Instant) -> SnapshotQuery {
+        // Even few changes are pulled now and then, so that replicas whose journals began later can take over.
+        let interval = min(max(Nanoseconds((now - began).count / 4), .seconds(1)), .seconds(60))
+        var changes: SnapshotQuery.Changes = now - lastRound >= interval ? .now : .ifMany
+        if scanBytesOwed > 0 { changes = .later }
+        return SnapshotQuery(target: target, progress: pulled, floor: floor, changes: changes)
+    }
+
+    /// Precondition: the answer to the last query, of kind `.scan` or `.changes`.
+    public mutating func receive(
+        _ answer: SnapshotResponse, blocks: [Block], byteCount: Int, sliceBytes: Int, now: Instant
+    ) {
+        let isChanges = answer.kind == .changes
+        if isChanges { lastRound = now }
+        scanBytesOwed = max(0, scanBytesOwed + (isChanges ? byteCount / 8 : -byteCount))
+        let cleared = answer.progress.missing.subtracting(pulled.missing)
+        // A round without changes does not interrupt a slice of the scan.
+        let isEmpty = blocks.isEmpty && cleared.isEmpty
+        if !cleared.isEmpty || (slices.open?.summary.kind != answer.kind && !isEmpty) {
+            closeSlice()
+        }
+        slices.append(
+            blocks,
+            Answers(
+                kind: answer.kind, before: pulled, after: answer.progress, cleared: cleared,
+                byteCount: byteCount, state: answer.state))
+        (pulled, isComplete) = (answer.progress, answer.state != nil)
+        guard let open = slices.open?.summary else { return }
+        let endsRound = open.kind == .changes && pulled.round == nil
+        if isComplete || endsRound || open.byteCount >= sliceBytes { closeSlice() }
+    }
+
+    /// For a pause too, so that what was pulled becomes durable.
+    public mutating func closeSlice() {
+        slices.close()
+        planSteps()
+    }
+
+    // MARK: Writing
+
+    private mutating func planSteps() {
+        guard steps.isEmpty, let slice = slices.closed.first else { return }
+        let answers = slice.summary
+        if !slice.blocks.isEmpty || !answers.cleared.isEmpty {
+            if answers.kind == .changes {
+                // The slice alters what counts as copied. After a crash, no older view may complete the snapshot transfer, and the
+                // cleared ranges must be missing.
+                var intent = answers.after
+                (intent.position, intent.round) = (answers.before.position, answers.before.round)
+                steps.append(.store(intent))
+            }
+            steps.append(.ingest(cleared: answers.cleared, blocks: slice.blocks))
+        }
+        if let state = answers.state {
+            steps.append(.install(state, sweeps: answers.after.tombstones))
+        } else {
+            steps.append(.store(answers.after))
+        }
+    }
+
+    public mutating func didFinishStep() {
+        if case .store(let progress) = steps.removeFirst() { stored = progress }
+        if steps.isEmpty { slices.didWriteFirst() }
+        planSteps()
+    }
+
+    /// Goes on pulling instead of installing. Precondition: that is the next step.
+    public mutating func reopen() { (steps, isComplete) = ([.store(pulled)], false) }
+}

@@ -1,0 +1,68 @@
+// Which replica the target of a snapshot transfer pulls from.
+
+import KVBase
+
+public struct SnapshotSources: Sendable {
+    /// A follower that is only a little behind fails for less than this.
+    private static let patience = Nanoseconds.seconds(3)
+
+    /// For look-up only.
+    private var failures: [NodeID: (until: Instant, delay: Nanoseconds)] = [:]
+    private var last = NodeID.none
+    private var failingSince: Instant?
+    /// When the leader first said that it cannot continue, unless a pull has succeeded since.
+    private var stuckSince: Instant?
+
+    public init() {}
+
+    /// The best first, the leader last. `trusted`: for a new replica, the nodes that the controller has named so far.
+    /// Another follower may be slow, or is being replaced because its records are wrong.
+    public static func candidates(
+        leader: NodeID, followers: [NodeID], trusted: [NodeID]?, isNear: (NodeID) -> Bool
+    ) -> [NodeID] {
+        let usable = followers.filter { trusted?.contains($0) ?? true }
+        return usable.filter(isNear) + usable.filter { !isNear($0) } + [leader]
+    }
+
+    /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this snapshot transfer. Nil: try again later.
+    /// `avoidsLeader`: it serves only once the others have failed for a while.
+    public func choose(
+        from candidates: [NodeID], staysWithLast: Bool, avoidsLeader: Bool = false, now: Instant
+    ) -> NodeID? {
+        if staysWithLast, last != .none, failures[last] == nil { return last }
+        var candidates = candidates
+        if avoidsLeader, candidates.count > 1, last != candidates.last,
+            now - (failingSince ?? now) < Self.patience
+        {
+            candidates.removeLast()
+        }
+        if let ready = candidates.first(where: { failures[$0]?.until ?? .origin <= now }) {
+            return ready
+        }
+        // A long delay only serves to prefer the others.
+        let due = candidates.compactMap { node in
+            failures[node].map { (node: node, age: (now + $0.delay) - $0.until) }
+        }
+        return due.filter { $0.age >= .seconds(1) }.max { $0.age < $1.age }?.node
+    }
+
+    public mutating func didSucceed(_ source: NodeID) {
+        failures[source] = nil
+        (last, failingSince, stuckSince) = (source, nil, nil)
+    }
+
+    /// A source that took long to fail is avoided for longer.
+    public mutating func didFail(_ source: NodeID, after waited: Nanoseconds, now: Instant) {
+        let doubled = (failures[source]?.delay ?? .milliseconds(50)) * 2
+        let delay = min(max(doubled, waited * 8), .seconds(60))
+        failures[source] = (now + delay, delay)
+        failingSince = failingSince ?? now
+    }
+
+    /// Returns whether to start again. The more is at stake, the longer it waits for a replica that can continue.
+    public mutating func leaderCannotContinue(copiedBytes: UInt64, now: Instant) -> Bool {
+        let since = stuckSince ?? now
+        stuckSince = since
+        return now - since >= .seconds(3 + min(300, copiedBytes / (128 << 20)))
+    }
+}

@@ -1,0 +1,80 @@
+// The payload of a command entry.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+/// One step of an entry, where it lies.
+public enum LoggedStep {
+    /// A put or delete of a client.
+    case write(ClientOperation)
+    case importRecord(ImportedRecord)
+    case command(LogCommand)
+    case range(RangeStep)
+
+    /// Throws when the bytes are not what a leader may log: their effect is undefined.
+    init(_ form: OperationEncoding) throws(DatabaseError) {
+        if form.code == ImportedRecord.code {
+            self = .importRecord(try ImportedRecord(form))
+        } else if form.code == RangeStep.code {
+            self = .range(try RangeStep(form))
+        } else if let command = try LogCommand(form) {
+            self = .command(command)
+        } else {
+            let operation = try ClientOperation(form)
+            guard operation.code.isWrite else {
+                throw DatabaseError(
+                    .malformed,
+                    "corrupt log entry: operation \(operation.code) is not valid in a log entry")
+            }
+            self = .write(operation)
+        }
+    }
+}
+
+/// A batch of steps under one base sequencer. Step `i` has the sequencer `base.advanced(by: i)`.
+public struct CommandBatch {
+    public let base: Sequencer
+    public let count: UInt32
+    private var reader: ByteReader
+
+    /// `payload` must outlive this value.
+    public init(_ payload: UnsafeRawBufferPointer) throws(DatabaseError) {
+        reader = ByteReader(payload)
+        base = try reader.readSequencer()
+        count = try reader.readUInt32()
+        guard count == 0 || count - 1 <= UInt32.max - base.counter else {
+            throw DatabaseError(
+                .malformed,
+                "corrupt log entry: invalid sequencer range: \(count) starting at \(base)")
+        }
+    }
+
+    /// The next step; call `count` times.
+    public mutating func next() throws(DatabaseError) -> LoggedStep {
+        try LoggedStep(try OperationEncoding(from: &reader))
+    }
+
+    /// The highest sequencer of the batch.
+    public var last: Sequencer { count == 0 ? base : base.advanced(by: count - 1) }
+}
+
+extension LogEntry {
+    /// Whether it puts or imports a record: what else a log holds takes next to no room, or makes some.
+    public var addsRecords: Bool {
+        guard kind == .command else { return false }
+        return payload.withUnsafeBytes { payload in
+            guard var batch = try? CommandBatch(payload) else { return false }
+            for _ in 0..<batch.count {
+                // Applying the entry reports the error.
+                guard let step = try? batch.next() else { return false }
+                switch step {
+                case .write(let operation) where operation.needsRoom: return true
+                case .importRecord(let record) where !record.isTombstone: return true
+                case .write, .importRecord, .command, .range: continue
+                }
+            }
+            return false
+        }
+    }
+}

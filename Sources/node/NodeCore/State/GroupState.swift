@@ -1,0 +1,274 @@
+// The replicated state of a group besides its records: which shards it owns, and its members.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+/// Changes only by applying log entries in order, so it is the same on every replica at the same
+/// index. Decides whether an operation may touch a record; reads and writes no record itself.
+public struct GroupState: Sendable {
+    /// Everything up to here is applied.
+    public var applied: LogPosition
+    /// In force at `applied`.
+    public var membership: Membership
+    /// The highest sequencer applied; a new leader's clock starts above it.
+    public var floor: Sequencer
+    public internal(set) var shards = SortedRecords<ShardID, OwnedShard>()
+    /// Shards that were given up, with the epoch up to which this group will not take them again:
+    /// a command that comes late must not bring one back.
+    var released = SortedRecords<ShardID, ReleasedShard>()
+
+    struct ReleasedShard: Hashable, Sendable {
+        var shard: ShardID
+        var epoch: Epoch
+        /// The neighbour that took it in; `.none` when another group took it over.
+        var into = ShardID.none
+    }
+
+    public init(membership: Membership) {
+        applied = LogPosition()
+        self.membership = membership
+        floor = .zero
+    }
+
+    /// The shard that `id` and `epoch` name, or why it may not be touched.
+    public func owned(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
+        try shards.owned(id, epoch)
+    }
+
+    /// As `owned`, for a router that asks both groups of a shard in migration: the former owner answers
+    /// what carries the epoch of the new one.
+    public func readable(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
+        if let held = shards[id], case .fenced = held.phase, epoch == held.shard.epoch.next() {
+            return held
+        }
+        return try owned(id, epoch)
+    }
+
+    /// Its shards, as others are told of them.
+    public var holdings: [ShardHolding] {
+        shards.elements.map { held in
+            let standing: ShardStanding =
+                switch held.phase {
+                case .owned: .owned
+                case .fenced(let group, _, let isWhole): .fenced(to: group, isWhole: isWhole)
+                case .importing(.group(let group), _, _): .importing(from: group)
+                case .importing(.archive, _, _): .importing(from: .none)
+                }
+            return ShardHolding(
+                shard: held.shard, partitioning: held.partitioning, standing: standing)
+        }
+    }
+
+    /// Applies a command that was logged with `sequencer`. Repeating it changes nothing; one that
+    /// comes too late, or from a controller that errs, is refused and changes nothing either.
+    public mutating func apply(
+        _ command: LogCommand, sequencer: Sequencer
+    ) throws(DatabaseError) -> CommandEffect {
+        var effect = CommandEffect()
+        switch command {
+        case .createShard(let owned): try create(owned)
+        case .dropShard(let shard): effect.garbage = try drop(shard)
+        case .shard(let command): effect = try apply(command, sequencer: sequencer)
+        case .ingested(let range): effect = try apply(range.advance, sequencer: sequencer)
+        case .resync: break
+        case .sourceRevived(let id, let epoch):
+            guard shards.importing(id, epoch)?.cursor ?? .end != .end else {
+                throw DatabaseError(
+                    .staleEpoch, "stale command: shard \(id) is not being copied at epoch \(epoch)")
+            }
+        }
+        return effect
+    }
+
+    private mutating func create(_ owned: OwnedShard) throws(DatabaseError) {
+        let id = owned.shard.id
+        guard owned.phase == .owned else {
+            throw DatabaseError(
+                .malformed,
+                "invalid command: shard \(id) cannot be created with the initial state "
+                    + "\(owned.phase)"
+            )
+        }
+        if let present = shards[id] {
+            guard present.shard.epoch == owned.shard.epoch else {
+                throw DatabaseError(
+                    .fenced,
+                    "epoch mismatch: this group already has shard \(id) at epoch \(present.shard.epoch)"
+                )
+            }
+            return
+        }
+        if let gone = released[id], owned.shard.epoch <= gone.epoch {
+            throw DatabaseError(
+                .fenced,
+                "stale command: this group already gave up ownership of shard \(id) at "
+                    + "epoch \(gone.epoch)"
+            )
+        }
+        try checkRoom(adding: owned.shard.range.byteCount)
+        shards.set(owned, for: id)
+    }
+
+    /// Returns the shard whose records are garbage from here on.
+    private mutating func drop(_ shard: Shard) throws(DatabaseError) -> OwnedShard? {
+        guard let present = shards[shard.id] else { return nil }
+        guard present.shard.epoch <= shard.epoch else {
+            throw DatabaseError(
+                .fenced,
+                "epoch mismatch: this group already has shard \(shard.id) at epoch \(present.shard.epoch)"
+            )
+        }
+        // A repeated command of the split, move or restore that brought it here may still be on its way.
+        if present.shard.epoch > Epoch(1) || present.isImporting {
+            bar(shard.id, through: shard.epoch)
+        }
+        return shards.remove(shard.id)
+    }
+
+    /// Throws when one more shard, with bounds of so many bytes, would make the state larger than what a frame carries.
+    func checkRoom(adding own: Int) throws(DatabaseError) {
+        guard shards.count < Limits.groupShardsMax else {
+            throw DatabaseError(
+                .tooLarge, "the group already holds the maximum of \(shards.count) shards")
+        }
+        // Groups full of shards with short keys stay far below the bound.
+        guard own > Self.shortKeysBytes else { return }
+        if let lack = lackOfRoom(for: own, beside: byteCount) { throw lack }
+    }
+
+    /// About the bytes that `encode` writes, but for the cursors of copies.
+    public var byteCount: Int {
+        shards.elements.reduce(released.count * Self.releasedBytes) {
+            $0 + Self.shardBytes + $1.boundsByteCount
+        }
+    }
+
+    private func lackOfRoom(for own: Int, beside held: Int) -> DatabaseError? {
+        guard held + own > Limits.groupStateBytesMax else { return nil }
+        return DatabaseError(
+            .tooLarge,
+            "too many long shard boundary keys in this group: they already take \(held) bytes,"
+                + " and another \(own) would exceed the limit"
+        )
+    }
+
+    /// Why a leader does not log a command, or nil: it would add a shard to a group that is full. Applying it
+    /// refuses long bounds only, which leaves room for short ones on top, more than a frame has. `held`: the
+    /// `byteCount` as it was last.
+    public func objection(to command: LogCommand, held: Int) -> DatabaseError? {
+        let added: Int? =
+            switch command {
+            case .createShard(let owned) where shards[owned.shard.id] == nil:
+                owned.shard.range.byteCount
+            case .shard(.activate(let shard, _, _, _)) where shards[shard.id] == nil:
+                shard.range.byteCount
+            case .shard(.takeOver(let shard, _, _, _)) where shards[shard.id] == nil:
+                shard.range.byteCount
+            case .shard(.adopt(let shard, _, _)) where shards[shard.id] == nil:
+                shard.range.byteCount
+            case .shard(.restore(let shard, _, let records)) where shards[shard.id] == nil:
+                shard.range.byteCount + records.keys.byteCount
+            case .shard(.split(let id, _, let key, let right)) where shards[right] == nil:
+                key.count + (shards[id]?.shard.range.end?.count ?? 0)
+            default: nil
+            }
+        return added.flatMap { lackOfRoom(for: $0, beside: held) }
+    }
+
+    private static let shortKeysBytes = 256
+    private static let shardBytes = 80
+    private static let releasedBytes = 12
+
+    /// Membership and shards; position and floor are kept in the applied record instead, which is
+    /// written with every batch.
+    public func encode(into writer: inout ByteWriter) {
+        membership.encode(into: &writer)
+        writer.write(list: shards.elements) { writer, owned in owned.encode(into: &writer) }
+        writer.write(list: released.elements) { writer, entry in
+            writer.write(entry.shard)
+            writer.write(entry.epoch)
+            writer.write(entry.into)
+        }
+    }
+
+    /// How far each copy has come, on its own: it changes with every chunk, and the whole state of
+    /// a group with many shards is large.
+    public func encodeCursors(into writer: inout ByteWriter) {
+        writer.write(list: shards.elements.filter(\.isImporting)) { writer, held in
+            writer.write(held.shard.id)
+            writer.write(held.shard.epoch)
+            if case .importing(_, _, let cursor) = held.phase { writer.write(cursor) }
+        }
+    }
+
+    /// Takes over cursors that were written after this state, or before: a copy only goes forward,
+    /// so the one that is further is the newer one.
+    public mutating func takeCursors(from reader: inout ByteReader) throws(DatabaseError) {
+        let cursors = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
+            let id: ShardID = try reader.read()
+            let epoch: Epoch = try reader.read()
+            return (id, epoch, try reader.readOptionalBytes())
+        }
+        for (id, epoch, cursor) in cursors {
+            guard var held = shards[id], held.shard.epoch == epoch,
+                case .importing(let source, let floor, let known?) = held.phase,
+                cursor.map({ compareBytes(known, $0) < 0 }) ?? true
+            else { continue }
+            held.phase = .importing(from: source, floor: floor, cursor: cursor)
+            shards.set(held, for: id)
+        }
+    }
+
+    public init(
+        from reader: inout ByteReader, applied: LogPosition, floor: Sequencer
+    ) throws(DatabaseError) {
+        self.applied = applied
+        self.floor = floor
+        membership = try Membership(from: &reader)
+        for owned in try reader.readList(
+            elementBytesMin: 20,
+            { (reader) throws(DatabaseError) in try OwnedShard(from: &reader) })
+        {
+            shards.set(owned, for: owned.shard.id)
+        }
+        for entry in try reader.readList(
+            elementBytesMin: 12,
+            { (reader) throws(DatabaseError) in
+                ReleasedShard(
+                    shard: try reader.read(), epoch: try reader.read(), into: try reader.read())
+            })
+        {
+            released.set(entry, for: entry.shard)
+        }
+    }
+}
+
+extension SortedRecords where ID == ShardID, Record == OwnedShard {
+    /// As `GroupState.owned`, which copies more of the state than requests should.
+    @inlinable
+    public func owned(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
+        guard let owned = self[id] else {
+            throw DatabaseError(.staleEpoch, "shard \(id) is not in this group")
+        }
+        guard epoch <= owned.shard.epoch, epoch >= owned.lowestEpoch else {
+            throw DatabaseError(
+                .staleEpoch,
+                "epoch mismatch: shard \(id) has epoch \(owned.shard.epoch), not \(epoch)")
+        }
+        if case .fenced(let target, _, _) = owned.phase {
+            throw DatabaseError(
+                .staleEpoch,
+                "shard \(id) moved to group \(target), epoch \(owned.shard.epoch.next())")
+        }
+        if case .importing(.archive, _, _) = owned.phase {
+            throw DatabaseError(.unavailable, "shard \(id) is being restored")
+        }
+        return owned
+    }
+
+    /// The shard, if records are copied to it with this epoch.
+    public func importing(_ id: ShardID, _ epoch: Epoch) -> OwnedShard? {
+        self[id].flatMap { $0.isImporting && $0.shard.epoch == epoch ? $0 : nil }
+    }
+}

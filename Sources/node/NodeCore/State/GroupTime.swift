@@ -1,0 +1,51 @@
+// By which time a group judges deadlines: that of its sequencers, which only rises and is the same on every
+// replica at the same place of the log.
+
+import KVBase
+import ValueCore
+
+extension GroupState {
+    /// For an operation that was logged with `sequencer`. The floor counts too: a shard that was taken over may
+    /// have raised it since.
+    public func time(of sequencer: Sequencer) -> Timestamp { Timestamp(max(floor, sequencer)) }
+}
+
+/// For a leader that reads between two entries of its log.
+public struct ReadTime: Sendable {
+    public enum Standing: Sendable {
+        case there
+        /// It has expired for good: every later leader knows that too.
+        case over
+        /// By this leader's clock alone. The next one's may be behind: no client may be told before an entry of the
+        /// log has passed the deadline.
+        case ending
+    }
+
+    /// The time of the newest entry that is applied.
+    private let group: Timestamp
+    private let present: Timestamp
+
+    /// `floor`: of the group. `clock`: by which records are dated now, in nanoseconds since 1970.
+    public init(floor: Sequencer, clock: UInt64) {
+        group = Timestamp(floor)
+        present = max(group, Timestamp(milliseconds: clock / 1_000_000))
+    }
+
+    /// By the group's time or the leader's clock.
+    func hasPassed(_ deadline: Timestamp) -> Bool { present > deadline }
+
+    public func standing(of value: StoredValue) -> Standing {
+        value.isOver(at: group) ? .over : value.isOver(at: present) ? .ending : .there
+    }
+
+    /// The same for a read that wants these fields, should it be an inline hash: with those that
+    /// are there. One of them may be ending alone.
+    public func standing(
+        of value: StoredValue, _ names: FieldNames?
+    ) throws(DatabaseError) -> (Standing, HashExcerpt?) {
+        let whole = standing(of: value)
+        guard case .there = whole, let names, value.kind == .hash else { return (whole, nil) }
+        let excerpt = try value.excerpt(names, at: group)
+        return excerpt.end < present ? (.ending, nil) : (.there, excerpt)
+    }
+}

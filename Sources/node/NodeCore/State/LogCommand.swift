@@ -1,0 +1,179 @@
+// What only a group's log holds, beside the writes of clients: commands to shards, and the records of a
+// copy. Logged by the group's leader, never sent by a router.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+/// A command to the shards of a group.
+public enum LogCommand: Hashable, Sendable {
+    case createShard(OwnedShard)
+    case dropShard(Shard)
+    case shard(ShardCommand)
+    case ingested(IngestedRange)
+    /// All other replicas replace their records by those of this one.
+    case resync(reference: ReplicaID)
+    /// The source of this import was revived, so the replicas may differ when the copy is complete.
+    case sourceRevived(ShardID, Epoch)
+
+    /// Codes in `OperationEncoding`, behind those of clients.
+    enum Code: UInt8 {
+        case createShard = 16
+        case dropShard = 17
+        case shard = 18
+        case ingested = 21
+        case resync = 22
+        case sourceRevived = 23
+    }
+
+    /// `count`: without the header.
+    private static func check(_ count: Int, at level: FormatVersion) throws(DatabaseError) {
+        let most = Limits.shardCommandBytesMax(at: level)
+        guard count <= most else {
+            throw DatabaseError(
+                .refused,
+                "log entry too large: the command has \(count) bytes; the limit is \(most) at"
+                    + " cluster format version \(level.rawValue)")
+        }
+    }
+
+    private static func require(_ needed: FormatVersion, at level: FormatVersion)
+        throws(DatabaseError)
+    {
+        guard needed <= level else {
+            throw DatabaseError(
+                .refused,
+                "this feature requires cluster format version \(needed.rawValue), but the"
+                    + " cluster is at \(level.rawValue): see kvctl upgrade status")
+        }
+    }
+
+    /// As the group's log takes it at the cluster's format version; refused when it does not.
+    public func encoded(for group: GroupID, at level: FormatVersion) throws(DatabaseError) -> Bytes
+    {
+        var value = ByteWriter()
+        let code: Code
+        let (id, epoch): (ShardID, Epoch)
+        switch self {
+        case .createShard(let owned):
+            (code, id, epoch) = (.createShard, owned.shard.id, owned.shard.epoch)
+            owned.encode(into: &value)
+        case .dropShard(var shard):
+            (code, id, epoch) = (.dropShard, shard.id, shard.epoch)
+            // The range is never read, so a shard with long bounds can be dropped at any format version.
+            if shard.range.objection(at: level) != nil { shard.range = .all }
+            OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
+        case .shard(let command):
+            try Self.require(command.level, at: level)
+            (code, id, epoch) = (.shard, command.shard, command.epoch)
+            command.encode(into: &value)
+        case .ingested(let range):
+            try Self.require(.bulkTransfers, at: level)
+            (code, id, epoch) = (.ingested, range.shard, range.epoch)
+            range.encode(into: &value)
+        case .resync(let reference):
+            try Self.require(.bulkTransfers, at: level)
+            (code, id, epoch) = (.resync, .none, .none)
+            value.write(reference)
+        case .sourceRevived(let shard, let importing):
+            try Self.require(.bulkTransfers, at: level)
+            (code, id, epoch) = (.sourceRevived, shard, importing)
+        }
+        try Self.check(value.count, at: level)
+        var writer = ByteWriter(reserving: OperationEncoding.headerByteCount + value.count)
+        value.bytes.withUnsafeBytes {
+            writer.writeOperationEncoding(
+                group: group, shard: id, epoch: epoch, code: code.rawValue,
+                key: UnsafeRawBufferPointer(start: nil, count: 0), value: $0)
+        }
+        return writer.take()
+    }
+
+    /// The first step of an entry's payload, if it has this code. Replicas ask this of every entry, so one byte decides.
+    init?(first code: Code, in payload: Bytes) {
+        let codeOffset = Sequencer.byteCount + 4 + 12
+        guard payload.count > codeOffset, payload[codeOffset] == code.rawValue else { return nil }
+        let found = payload.withUnsafeBytes { bytes -> LogCommand? in
+            guard var batch = try? CommandBatch(bytes),
+                case .command(let command) = try? batch.next()
+            else { return nil }
+            return command
+        }
+        guard let found else { return nil }
+        self = found
+    }
+
+    /// Nil when the form is of something else.
+    init?(_ form: OperationEncoding) throws(DatabaseError) {
+        guard let code = Code(rawValue: form.code) else { return nil }
+        try Self.check(form.value.count, at: .highest)
+        var reader = ByteReader(form.value)
+        switch code {
+        case .createShard: self = .createShard(try OwnedShard(from: &reader))
+        case .dropShard: self = .dropShard(try OwnedShard(from: &reader).shard)
+        case .ingested: self = .ingested(try IngestedRange(from: &reader))
+        case .resync: self = .resync(reference: try reader.read())
+        case .sourceRevived: self = .sourceRevived(form.shard, form.epoch)
+        case .shard: self = .shard(try ShardCommand(from: &reader))
+        }
+    }
+}
+
+/// A record of the group that a shard is moved from, where it lies. Valid as long as those bytes.
+public struct ImportedRecord {
+    static let code: UInt8 = 19
+
+    public var shard: ShardID
+    public var epoch: Epoch
+    /// The user's key.
+    public var key: UnsafeRawBufferPointer
+    /// As the former owner has it: the sequencer, the flags byte and what lies behind that.
+    public var sequencer: Sequencer
+    public var flags: UInt8
+    public var value: UnsafeRawBufferPointer
+
+    public var isTombstone: Bool { flags & StorageLayout.tombstoneFlag != 0 }
+
+    public init(
+        shard: ShardID, epoch: Epoch, key: UnsafeRawBufferPointer, sequencer: Sequencer,
+        flags: UInt8, value: UnsafeRawBufferPointer
+    ) {
+        self.shard = shard
+        self.epoch = epoch
+        self.key = key
+        self.sequencer = sequencer
+        self.flags = flags
+        self.value = value
+    }
+
+    /// The bit of a tombstone stands among the operation's flags, where the first release has it.
+    public func encode(for group: GroupID, into writer: inout ByteWriter) {
+        writer.writeOperationEncoding(
+            group: group, shard: shard, epoch: epoch, code: Self.code,
+            flags: isTombstone ? .tombstone : [],
+            recordFlags: flags & ~StorageLayout.tombstoneFlag, expected: sequencer, key: key,
+            value: value)
+    }
+
+    init(_ form: OperationEncoding) throws(DatabaseError) {
+        let kindBits = form.bytes[OperationEncoding.recordFlagsOffset] & StoredValue.kindBits
+        let isPage = kindBits >> 2 == ValueKind.page.rawValue
+        guard form.flags.contains(.conditional), form.key.count <= Limits.keyBytesMax,
+            form.value.count <= StoredValue.contentBytesMax(isLargePage: isPage)
+        else {
+            throw DatabaseError(
+                .malformed,
+                "invalid imported record: key of \(form.key.count) bytes, value of"
+                    + " \(form.value.count) bytes, flags \(form.flags.rawValue)")
+        }
+        shard = form.shard
+        epoch = form.epoch
+        key = form.key
+        sequencer = form.expected
+        flags =
+            form.bytes[OperationEncoding.recordFlagsOffset]
+            | (form.flags.contains(.tombstone) ? StorageLayout.tombstoneFlag : 0)
+        value = form.value
+        if flags > StorageLayout.tombstoneFlag { _ = try StoredValue(flags: flags, value) }
+    }
+}

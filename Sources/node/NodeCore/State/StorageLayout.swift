@@ -1,0 +1,342 @@
+// How records and a replica's own state lie in an engine.
+//
+// Record:  key   = store 4 (big-endian) | table 4 (big-endian) | routed key
+//          value = sequencer 16 | flags 1 | [deadline 8] | value
+// State:   key   = store 4 | FF FF FF FF | one letter
+// Catalog: key   = 00 00 00 00 | "g" | group 4 | replica 4, value = store 4
+// Removed: key   = 00 00 00 00 | "x" | group 4 | replica 4, value = ranges still to be deleted
+// Range:   key   = store 4 | FF FF FF FF | "q" | shard 4, value = `HeldRange`, of a replica that follows no leader.
+//          Behind the shard 1 and a routed key: sum 8 and count 8 of a part (`KeySums`).
+//          Behind the shard 2 and a sequencer, 16, in its order: the routed key of that delete.
+//          "q" alone stands in every store of such a replica.
+// Journal: key   = store 4 | FF FF FF FF | "j" | index 8, value: JournalRecord.swift. "j" alone marks a store that keeps one.
+// Owed:    key   = 00 00 00 00 | "o" | group 4 | replica 4, value = index 8 | term 8
+// Frozen:  key   = store 4 | FF FF FF FF | "h" | shard 4, value = epoch 4. Format version 7.
+// Span:    key   = 00 00 00 00 | "m" | first key, value = physical store 4 | end key (`StoreMap`). Format version 7.
+//
+// A *store* is one replica's place in the engine of its disk. A snapshot is received into a new
+// store, and the catalog switches to it in one batch. Overhead per record: 8 + 17 bytes, 2 more in
+// HASH tables; a deadline takes 8 more.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+import ValueCore
+
+public struct StoreID: IntegerIdentity {
+    public let rawValue: UInt32
+    public init(rawValue: UInt32) { self.rawValue = rawValue }
+}
+
+public enum StorageLayout {
+    public static let storeByteCount = 4
+    public static let keyPrefixByteCount = 8
+    public static let recordHeaderByteCount = Sequencer.byteCount + 1
+    /// Record overhead in bytes, the virtual range of HASH tables included.
+    public static let recordOverheadMax = keyPrefixByteCount + 2 + recordHeaderByteCount
+
+    /// The one flag bit of a record that does not say how its value lies (`StoredValue`).
+    public static let tombstoneFlag: UInt8 = 1
+
+    /// The key of a routed key, owned: for range bounds. Hot paths use `StorageKey`.
+    public static func key(_ store: StoreID, _ table: TableID, _ routedKey: Bytes) -> Bytes {
+        bigEndian(store.rawValue) + bigEndian(table.rawValue) + routedKey
+    }
+
+    /// All records of a routed range.
+    public static func range(_ store: StoreID, _ table: TableID, _ range: KeyRange) -> KeyRange {
+        KeyRange(
+            start: key(store, table, range.start),
+            end: range.end.map { key(store, table, $0) }
+                ?? key(store, TableID(table.rawValue + 1), []))
+    }
+
+    /// Records that lie in a range of a stream (`StreamKey`).
+    public static func range(_ store: StoreID, ofStream range: KeyRange) -> KeyRange {
+        KeyRange(
+            start: bigEndian(store.rawValue) + StreamKey.stored(range.start),
+            end: range.end.map { bigEndian(store.rawValue) + StreamKey.stored($0) })
+    }
+
+    /// The records of all tables in a store.
+    public static func records(_ store: StoreID) -> KeyRange {
+        KeyRange(start: key(store, TableID(0), []), end: key(store, TableID(UInt32.max), []))
+    }
+
+    /// Everything in a store, state included.
+    public static func range(_ store: StoreID) -> KeyRange {
+        KeyRange(start: bigEndian(store.rawValue), end: bigEndian(store.rawValue + 1))
+    }
+
+    /// The store that a key lies in; nil for a key that is none of this layout.
+    public static func store(of key: UnsafeRawBufferPointer) -> StoreID? {
+        guard key.count >= 4 else { return nil }
+        return StoreID(UInt32(bigEndian: key.loadUnaligned(as: UInt32.self)))
+    }
+
+    /// The applied record: index, term, floor.
+    public static func appliedKey(_ store: StoreID) -> Bytes { stateKey(store, "a") }
+    /// The encoded `GroupState`.
+    public static func stateKey(_ store: StoreID) -> Bytes { stateKey(store, "s") }
+    /// `GroupState.encodeCursors`.
+    public static func cursorsKey(_ store: StoreID) -> Bytes { stateKey(store, "c") }
+    /// Ranges whose tombstones are still to be deleted.
+    public static func sweepKey(_ store: StoreID) -> Bytes { stateKey(store, "t") }
+    /// Ranges whose records are still to be deleted.
+    public static func garbageKey(_ store: StoreID) -> Bytes { stateKey(store, "g") }
+    /// Present while the records may differ from those of the other replicas (Resync.swift).
+    public static func suspectKey(_ store: StoreID) -> Bytes { stateKey(store, "d") }
+    /// `ImportHints.stored`, unless that is empty.
+    public static func importHintsKey(_ store: StoreID) -> Bytes { stateKey(store, "i") }
+
+    /// Marks a fenced shard whose records can be handed over: this store applied the fence itself, and still has them.
+    public static func frozenKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
+        stateKey(store, "h") + bigEndian(shard.rawValue)
+    }
+
+    /// Marks a fenced shard whose records another store has taken, so that its range is empty in this one.
+    public static func givenKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
+        stateKey(store, "e") + bigEndian(shard.rawValue)
+    }
+
+    /// The position of the snapshot that the store was received with, the first one for a store that began
+    /// empty. Stores that 0.1 made have none until a later version starts with them.
+    public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }
+
+    /// The change journal. Its first key marks a store that keeps one.
+    public static func journal(_ store: StoreID) -> KeyRange {
+        KeyRange(start: stateKey(store, "j"), end: stateKey(store, "k"))
+    }
+    /// The journal key of the batch that ends at `index`.
+    public static func journalKey(_ store: StoreID, _ index: LogIndex) -> Bytes {
+        stateKey(store, "j") + bigEndian(index.rawValue)
+    }
+
+    /// Below it is what a replica that follows no leader knows of its shards; the key itself marks the store of one.
+    public static func rangesKey(_ store: StoreID) -> Bytes { stateKey(store, "q") }
+    public static func rangeKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
+        rangesKey(store) + bigEndian(shard.rawValue)
+    }
+    /// `start`: of the part.
+    public static func partKey(_ store: StoreID, _ shard: ShardID, _ start: Bytes) -> Bytes {
+        rangeKey(store, shard) + [1] + start
+    }
+    /// The key under which the delete of `key` is kept. Two deletes of one batch may have the same sequencer.
+    public static func deleteKey(
+        _ store: StoreID, _ shard: ShardID, _ sequencer: Sequencer, of key: Bytes
+    ) -> Bytes {
+        deletesStart(store, shard, at: sequencer)
+            + bigEndian(key.withUnsafeBytes { stableHash($0) })
+    }
+
+    /// Below all deletes with this sequencer or a higher one.
+    public static func deletesStart(
+        _ store: StoreID, _ shard: ShardID, at sequencer: Sequencer
+    ) -> Bytes {
+        rangeKey(store, shard) + [2] + bigEndian(sequencer.time) + bigEndian(sequencer.counter)
+            + bigEndian(sequencer.node.rawValue)
+    }
+
+    /// Returns the sequencer in a `deleteKey`, or nil for any other key.
+    public static func deleteSequencer(_ key: UnsafeRawBufferPointer) -> Sequencer? {
+        let offset = rangesKey(StoreID(0)).count + 5
+        guard key.count == offset + Sequencer.byteCount + 8 else { return nil }
+        return Sequencer(
+            time: UInt64(
+                bigEndian: key.loadUnaligned(fromByteOffset: offset, as: UInt64.self)),
+            counter: UInt32(
+                bigEndian: key.loadUnaligned(fromByteOffset: offset + 8, as: UInt32.self)),
+            node: NodeID(
+                UInt32(bigEndian: key.loadUnaligned(fromByteOffset: offset + 12, as: UInt32.self))))
+    }
+
+    public static func catalogKey(_ group: GroupID, _ replica: ReplicaID) -> Bytes {
+        catalogPrefix + bigEndian(group.rawValue) + bigEndian(replica.rawValue)
+    }
+
+    public static let catalogRange = KeyRange(
+        start: catalogPrefix, end: [0, 0, 0, 0, UInt8(ascii: "g") + 1])
+
+    /// Stands for ever for a replica that was removed: it is never created again.
+    public static func tombstoneKey(_ group: GroupID, _ replica: ReplicaID) -> Bytes {
+        tombstonePrefix + bigEndian(group.rawValue) + bigEndian(replica.rawValue)
+    }
+
+    /// Where the log of a replica ended that had to be given up (`RestoredState.owed`).
+    public static func owedKey(_ group: GroupID, _ replica: ReplicaID) -> Bytes {
+        [0, 0, 0, 0, UInt8(ascii: "o")] + bigEndian(group.rawValue) + bigEndian(replica.rawValue)
+    }
+
+    public static let tombstoneRange = KeyRange(
+        start: tombstonePrefix, end: [0, 0, 0, 0, UInt8(ascii: "x") + 1])
+
+    /// The records of a `StoreMap`.
+    public static let spanRange = KeyRange(
+        start: [0, 0, 0, 0, UInt8(ascii: "m")], end: [0, 0, 0, 0, UInt8(ascii: "m") + 1])
+
+    /// Group and replica of a catalog or tombstone key; nil when it is none.
+    public static func parseCatalogKey(_ key: UnsafeRawBufferPointer) -> (GroupID, ReplicaID)? {
+        guard key.count == catalogPrefix.count + 8 else { return nil }
+        func integer(_ offset: Int) -> UInt32 {
+            UInt32(bigEndian: key.loadUnaligned(fromByteOffset: offset, as: UInt32.self))
+        }
+        let start = catalogPrefix.count
+        return (GroupID(integer(start)), ReplicaID(integer(start + 4)))
+    }
+
+    public static func encodeApplied(_ position: LogPosition, floor: Sequencer) -> Bytes {
+        var writer = ByteWriter(reserving: 32)
+        writer.write(position.index)
+        writer.write(position.term)
+        writer.write(floor)
+        return writer.bytes
+    }
+
+    public static func decodeApplied(_ bytes: Bytes) throws(DatabaseError) -> (
+        LogPosition, floor: Sequencer
+    ) {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+            let index: LogIndex = try reader.read()
+            let term: Term = try reader.read()
+            return (LogPosition(index: index, term: term), try reader.readSequencer())
+        }
+    }
+
+    public static func encode(_ position: LogPosition) -> Bytes {
+        var writer = ByteWriter(reserving: 16)
+        writer.write(position.index)
+        writer.write(position.term)
+        return writer.bytes
+    }
+
+    public static func decodePosition(_ bytes: Bytes) throws(DatabaseError) -> LogPosition {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+            LogPosition(index: try reader.read(), term: try reader.read())
+        }
+    }
+
+    private static let catalogPrefix: Bytes = [0, 0, 0, 0, UInt8(ascii: "g")]
+    private static let tombstonePrefix: Bytes = [0, 0, 0, 0, UInt8(ascii: "x")]
+
+    private static func stateKey(_ store: StoreID, _ letter: Unicode.Scalar) -> Bytes {
+        bigEndian(store.rawValue) + bigEndian(UInt32.max) + [UInt8(ascii: letter)]
+    }
+
+    static func bigEndian(_ value: some FixedWidthInteger) -> Bytes {
+        withUnsafeBytes(of: value.bigEndian) { Bytes($0) }
+    }
+}
+
+/// A record where it lies.
+public struct StoredRecord {
+    public var sequencer: Sequencer
+    /// The flags byte and all that lies behind it: what goes with a record to another group.
+    public var body: UnsafeRawBufferPointer
+    public var isTombstone: Bool
+    /// It is empty for a tombstone.
+    public var value: StoredValue
+
+    public var version: RecordVersion {
+        RecordVersion(sequencer: sequencer, isTombstone: isTombstone, deadline: value.deadline)
+    }
+
+    /// Nil when the bytes are no record: the engine's content is damaged.
+    @inlinable
+    public init?(_ bytes: UnsafeRawBufferPointer) {
+        guard bytes.count >= StorageLayout.recordHeaderByteCount else { return nil }
+        let sequencer = Sequencer(
+            time: UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self)),
+            counter: UInt32(
+                littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt32.self)),
+            node: NodeID(
+                UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 12, as: UInt32.self))))
+        self.init(
+            sequencer, body: UnsafeRawBufferPointer(rebasing: bytes[Sequencer.byteCount...]))
+    }
+
+    /// Nil when `body` is none.
+    @inlinable
+    public init?(_ sequencer: Sequencer, body: UnsafeRawBufferPointer) {
+        guard let flags = body.first else { return nil }
+        let content = UnsafeRawBufferPointer(rebasing: body[1...])
+        self.sequencer = sequencer
+        self.body = body
+        isTombstone = flags & StorageLayout.tombstoneFlag != 0
+        if flags <= StorageLayout.tombstoneFlag {
+            value = StoredValue(content: content)
+        } else {
+            guard let read = try? StoredValue(flags: flags, content) else { return nil }
+            value = read
+        }
+    }
+
+    /// Lists and counts skip it.
+    public var isUnlisted: Bool { isTombstone || value.kind == .page }
+
+    /// Whether operations find it at that time.
+    public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isOver(at: time) }
+
+    /// What a read is answered, unless it wants fields of an inline hash (`ClientOperation.fieldNames`).
+    public func answer(to operation: ClientOperation) -> UnsafeRawBufferPointer {
+        let namesFields = operation.code == .look && !operation.value.isEmpty
+        // TTL asks for no fields, and needs the `PagedHashExpiry` in the content.
+        if namesFields, value.kind == .pagedHash, value.deadline != .never { return body }
+        return answer(
+            to: operation.code, withoutValue: operation.flags.contains(.withoutValue) || namesFields
+        )
+    }
+
+    /// The same without an operation.
+    public func answer(to code: OperationCode, withoutValue: Bool) -> UnsafeRawBufferPointer {
+        guard code == .look else {
+            return withoutValue ? UnsafeRawBufferPointer(start: nil, count: 0) : value.content
+        }
+        guard withoutValue, value.kind != .table else { return body }
+        return UnsafeRawBufferPointer(rebasing: body[..<headByteCount])
+    }
+
+    /// The bytes of `body` that precede the value's content.
+    public var headByteCount: Int { body.count - value.content.count }
+}
+
+/// A buffer in which storage keys are put together without allocation.
+public final class StorageKey {
+    private let buffer: UnsafeMutableRawBufferPointer
+    private var count = 0
+
+    public init(keyBytesMax: Int = Limits.keyBytesMax) {
+        buffer = .allocate(
+            byteCount: StorageLayout.keyPrefixByteCount + 2 + keyBytesMax, alignment: 8)
+    }
+
+    deinit { buffer.deallocate() }
+
+    /// The whole key; valid until the next `set`.
+    @inlinable
+    public var bytes: UnsafeRawBufferPointer { content }
+
+    /// The routed key within it; valid until the next `set`.
+    public var routedKey: UnsafeRawBufferPointer {
+        UnsafeRawBufferPointer(rebasing: content[StorageLayout.keyPrefixByteCount...])
+    }
+
+    @usableFromInline
+    var content: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: buffer[..<count]) }
+
+    /// Builds the key of a record. Precondition: `key` is within `keyBytesMax`.
+    public func set(
+        _ store: StoreID, _ table: TableID, _ partitioning: Partitioning,
+        key: UnsafeRawBufferPointer
+    ) {
+        buffer.storeBytes(of: store.rawValue.bigEndian, toByteOffset: 0, as: UInt32.self)
+        buffer.storeBytes(of: table.rawValue.bigEndian, toByteOffset: 4, as: UInt32.self)
+        var offset = StorageLayout.keyPrefixByteCount
+        if case .hash = partitioning {
+            let range = partitioning.virtualRange(of: key)
+            buffer.storeBytes(of: range.bigEndian, toByteOffset: offset, as: UInt16.self)
+            offset += 2
+        }
+        count = offset + key.count
+        UnsafeMutableRawBufferPointer(rebasing: buffer[offset..<count]).copyMemory(from: key)
+    }
+}

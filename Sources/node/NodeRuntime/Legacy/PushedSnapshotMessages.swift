@@ -1,0 +1,152 @@
+// Snapshots on the wire: chunks of records one way, acknowledgements the other.
+//
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `SnapshotTransfers`.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import WireProtocol
+
+/// What one chunk does to the store that is being filled. Keys are storage keys without the 4 bytes of store.
+struct SnapshotPiece {
+    struct Range {
+        var start: Bytes
+        var end: Bytes
+
+        func keys(in store: StoreID) -> KeyRange {
+            let prefix = StorageLayout.range(store).start
+            return KeyRange(start: prefix + start, end: prefix + end)
+        }
+    }
+
+    var isLast = false
+    /// The encoded `GroupState`: in the first piece, and in the last one of a snapshot that has advanced.
+    var state: Bytes = []
+    /// With whole values.
+    var records: [(key: Bytes, value: Bytes)] = []
+
+    // Only in a snapshot that has advanced.
+    /// Deleted before `records` are written.
+    var cleared: [Range] = []
+    var deleted: [Bytes] = []
+    /// Parts of those of `StoreContents`.
+    var garbage: [Range] = []
+    var sweeps: [Range] = []
+
+    /// The bytes of its state, keys and values.
+    var byteCount: Int {
+        records.reduce(state.count) { $0 + $1.key.count + $1.value.count }
+            + deleted.reduce(0) { $0 + $1.count }
+    }
+}
+
+/// A piece on its way. The frame's checksum covers it; chunks are numbered from 0 and installed
+/// in order, so a broken connection goes on where the receiver stands.
+struct SnapshotChunk {
+    var group: GroupID
+    var from: ReplicaID
+    var to: ReplicaID
+    var term: Term
+    /// Drawn by the sender per snapshot.
+    var snapshot: UInt64
+    var sequence: UInt32
+    /// The applied position and the sequencer floor of the view that the piece was read from.
+    var position: LogPosition
+    var floor: Sequencer
+    var piece = SnapshotPiece()
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(group)
+        writer.write(from)
+        writer.write(to)
+        writer.write(term)
+        writer.write(snapshot)
+        writer.write(sequence)
+        writer.write(position.index)
+        writer.write(position.term)
+        writer.write(piece.isLast)
+        writer.write(piece.state)
+        writer.write(floor)
+        writer.write(list: piece.records) { writer, record in
+            writer.write(record.key)
+            writer.write(record.value)
+        }
+        writer.write(list: piece.deleted) { writer, key in writer.write(key) }
+        for ranges in [piece.cleared, piece.garbage, piece.sweeps] {
+            writer.write(list: ranges) { writer, range in
+                writer.write(range.start)
+                writer.write(range.end)
+            }
+        }
+    }
+}
+
+extension SnapshotChunk {
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        group = try reader.read()
+        from = try reader.read()
+        to = try reader.read()
+        term = try reader.read()
+        snapshot = try reader.readUInt64()
+        sequence = try reader.readUInt32()
+        position = try reader.readPosition()
+        piece.isLast = try reader.readBool()
+        piece.state = try reader.readBytes()
+        floor = try reader.readSequencer()
+        piece.records = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
+            (key: try reader.readBytes(), value: try reader.readBytes())
+        }
+        // That is all of a sender whose snapshots do not advance.
+        guard !reader.isAtEnd else { return }
+        piece.deleted = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+            try reader.readBytes()
+        }
+        func readRanges() throws(DatabaseError) -> [SnapshotPiece.Range] {
+            try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
+                SnapshotPiece.Range(start: try reader.readBytes(), end: try reader.readBytes())
+            }
+        }
+        piece.cleared = try readRanges()
+        piece.garbage = try readRanges()
+        piece.sweeps = try readRanges()
+    }
+}
+
+/// The receiver has everything below `next`.
+struct SnapshotAck {
+    var group: GroupID
+    var from: ReplicaID
+    var to: ReplicaID
+    var snapshot: UInt64
+    var next: UInt32
+    /// The receiver does not want this snapshot (any more).
+    var isRefused: Bool
+    /// `ForegroundLatency.strain` of the receiving node.
+    var strain: UInt32
+    /// The receiver knows snapshots that advance. Earlier versions lack the field, and do not.
+    var mayAdvance = true
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(group)
+        writer.write(from)
+        writer.write(to)
+        writer.write(snapshot)
+        writer.write(next)
+        writer.write(isRefused)
+        writer.write(strain)
+        writer.write(mayAdvance)
+    }
+}
+
+extension SnapshotAck {
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        group = try reader.read()
+        from = try reader.read()
+        to = try reader.read()
+        snapshot = try reader.readUInt64()
+        next = try reader.readUInt32()
+        isRefused = try reader.readBool()
+        strain = try reader.readUInt32()
+        mayAdvance = reader.isAtEnd ? false : try reader.readBool()
+    }
+}

@@ -1,0 +1,107 @@
+// Operations on their way to a replica, and those that wait until their response fits.
+
+import EventLoop
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import WireProtocol
+
+extension RequestIntake {
+    /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
+    func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
+        guard session.postponed.precede(operation) || !admit(operation, waiter) else { return }
+        session.postponed.append(operation, waiter)
+        resumeSoon()
+    }
+
+    /// The same for one of a controller, or that waited here; nothing when its router is gone.
+    func carryOut(_ operation: Bytes, _ waiter: Waiter) {
+        let waiter = responder.unconfirmed.withdraw(waiter)
+        let session = sessions[waiter]
+        guard session != nil || waiter.slot == Waiter.commandSlot else { return }
+        do throws(DatabaseError) {
+            try operation.withRawBytes { (bytes) throws(DatabaseError) in
+                var reader = ByteReader(bytes)
+                let operation = try ClientOperation(from: &reader)
+                if let session { return carryOut(operation, waiter, session) }
+                guard admit(operation, waiter) else {
+                    throw DatabaseError(.overloaded, "too many requests are in flight; try again")
+                }
+            }
+        } catch {
+            responder.answer(waiter, error: error)
+        }
+    }
+
+    /// For operations on one key that have waited for a former owner: what is postponed for that key came after them.
+    /// `take` says of the one at a place whether it is dealt with; if not it is postponed, with its router's later ones.
+    func carryOutFirst(_ operations: [(Bytes, Waiter)], by admit: (Int) -> Bool) {
+        var busy: Set<Int32> = []
+        var left: [(Bytes, Waiter)] = []
+        for (index, (operation, waiter)) in operations.enumerated() {
+            if sessions[waiter] == nil {
+                carryOut(operation, waiter)
+            } else if busy.contains(waiter.slot) || !admit(index) {
+                busy.insert(waiter.slot)
+                left.append((operation, responder.unconfirmed.withdraw(waiter)))
+            }
+        }
+        for (operation, waiter) in left.reversed() {
+            sessions[waiter]?.postponed.prepend(operation, waiter)
+            resumeSoon()
+        }
+    }
+
+    private func resumeSoon() {
+        guard !isResuming else { return }
+        isResuming = true
+        context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
+            isResuming = false
+            let end = now + TurnShares.engineShare
+            let waiting = sessions.all.filter { !$0.postponed.isEmpty }
+            // In any order, since the first may take all the time.
+            for session in waiting.shuffled(using: &context.random) {
+                // Each measurement adds to the output, which a congested session would accumulate.
+                guard !session.isCongested else {
+                    resumeSoon()
+                    continue
+                }
+                costs.measure(session, bytes: 0) { resume(session, until: end) }
+            }
+        }
+    }
+
+    private func resume(_ session: RouterSession, until end: Instant) {
+        while let (bytes, waiter) = session.postponed.first {
+            guard now <= end, !session.isCongested else { return resumeSoon() }
+            guard admit(bytes, waiter) else { return resumeSoon() }
+            session.postponed.removeFirst()
+        }
+    }
+
+    /// For an operation that has waited, and has nothing to wait behind.
+    func admit(_ operation: Bytes, _ waiter: Waiter) -> Bool {
+        operation.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            guard let operation = try? ClientOperation(from: &reader) else { return true }
+            return admit(operation, responder.unconfirmed.withdraw(waiter))
+        }
+    }
+
+    /// False when the operation has to come again later.
+    private func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+        guard let replica = replicas[operation.group], !replica.isFailed else {
+            responder.answer(
+                waiter,
+                error: DatabaseError(
+                    .notLeader, "this node has no replica of group \(operation.group)"))
+            return true
+        }
+        guard context.refusesRequests else { return replica.admit(operation, waiter) }
+        replica.answerNotLeader(waiter)
+        return true
+    }
+
+}

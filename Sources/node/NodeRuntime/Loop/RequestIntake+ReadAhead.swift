@@ -1,0 +1,120 @@
+// Where many look-ups go to files, engines are told beforehand what the next requests and entries will read.
+
+import KVBase
+import Metrics
+import NodeCore
+import QuorumCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+
+extension RequestIntake {
+    /// Keys in one round at least: a few for each thread, so that they end at about the same time.
+    var readAheadMin: Int { max(64, 4 * context.settings.readThreads) }
+
+    func readAheadCount(of engine: any StorageEngine) -> Int {
+        max(readAheadMin, engine.readAheadCount)
+    }
+
+    /// So many bytes count as a step: a large transaction brings no keys, and is decoded all the same.
+    fileprivate static let stepBytes = 4 << 10
+
+    var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
+
+    func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
+        context.metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
+    }
+
+    /// For the first unread requests of the sessions, in equal parts. Returns for how many of each.
+    func readAhead(for sessions: [RouterSession]) -> [Int] {
+        var rounds = disks.flatMap(\.allEngines).filter(\.wantsReadAhead).map {
+            Round(engine: $0)
+        }
+        let count = rounds.map { readAheadCount(of: $0.engine) }.min() ?? readAheadMin
+        var budget = ReadAheadBudget(keys: count)
+        let counts = sessions.map { session in
+            session.unread.look(atMost: count / sessions.count) {
+                (reader, frame) throws(DatabaseError) in
+                guard !budget.isSpent else { return false }
+                let before = reader.remaining
+                let place = try addKeysRead(&reader, isLed: frame.isLed, to: &rounds)
+                let steps = (before - reader.remaining) / Self.stepBytes
+                guard let place else { return budget.admit(keys: 0, bytes: 0, steps: steps) }
+                return rounds[place].wanted.endPart {
+                    budget.admit(keys: $0, bytes: $1, steps: steps)
+                }
+            }
+        }
+        for round in rounds { readAhead(round.wanted, in: round.engine) }
+        return counts
+    }
+
+    private struct Round {
+        let engine: any StorageEngine
+        var wanted = WantedKeys()
+    }
+
+    /// By the next request. Returns the place of its round; nil when it has none, or no replica would take it.
+    private func addKeysRead(
+        _ reader: inout ByteReader, isLed: Bool, to rounds: inout [Round]
+    ) throws(DatabaseError) -> Int? {
+        func place(of replica: GroupReplica) -> Int? {
+            replica.isFailed ? nil : rounds.firstIndex { $0.engine === replica.store.engine }
+        }
+        guard isLed else {
+            let request = try QuorumRequest(from: &reader)
+            guard let replica = replicas[owner: request.replica], let place = place(of: replica)
+            else {
+                return nil
+            }
+            replica.store.addKeysRead(taking: request, to: &rounds[place].wanted)
+            return place
+        }
+        _ = try reader.readUInt32()
+        let operation = try ClientOperation(from: &reader)
+        guard let replica = replicas[operation.group],
+            replica.isLeader || operation.flags.contains(.stale), let place = place(of: replica)
+        else { return nil }
+        replica.store.addKeysRead(taking: operation, to: &rounds[place].wanted)
+        return place
+    }
+
+    /// For the backlog of `replica` from the entry at `place` on, and then for those that apply after it in this turn:
+    /// with many groups each has only a write or two.
+    func readAhead(from place: Int, of replica: GroupReplica, then others: ArraySlice<GroupReplica>)
+    {
+        let engine = replica.store.engine
+        var wanted = WantedKeys()
+        var budget = ReadAheadBudget(keys: readAheadCount(of: engine))
+        replica.gather(from: place, into: &wanted, &budget)
+        for other in others.prefix(readAheadMin)
+        where other.store.engine === engine && other.backlog.isDue {
+            other.gather(from: 0, into: &wanted, &budget)
+        }
+        readAhead(wanted, in: engine)
+    }
+}
+
+extension GroupReplica {
+    fileprivate func gather(
+        from place: Int, into wanted: inout WantedKeys, _ budget: inout ReadAheadBudget
+    ) {
+        let isAwaited = isAwaited
+        for entry in backlog.entries[place...] {
+            guard !budget.isSpent else { return }
+            var steps = 0
+            entry.payload.withUnsafeBytes { payload in
+                guard entry.kind == .command, var batch = try? CommandBatch(payload) else { return }
+                while steps < batch.count, let step = try? batch.next() {
+                    store.addKeysRead(applying: step, isAwaited: isAwaited, to: &wanted)
+                    steps += 1
+                }
+            }
+            steps = max(steps, entry.payload.count / RequestIntake.stepBytes)
+            guard wanted.endPart(if: { budget.admit(keys: $0, bytes: $1, steps: steps) }) else {
+                return
+            }
+            backlog.readAheadThrough = entry.index
+        }
+    }
+}

@@ -1,0 +1,126 @@
+// How many records and bytes the shards of led groups have, counted off the loop.
+
+import EventLoop
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import Threads
+import ValueCore
+
+/// Scans the shards that are led here, and keeps their latest size reports. `StoreSizes` decides what is read.
+final class SizeScanner {
+    private let context: NodeContext
+    private let replicas: any ReplicaLookup
+    private let expiries: ExpirySweep
+    private(set) var reports = SortedRecords<ShardID, ShardReport>()
+    /// Whose reports are newer than the last heartbeats.
+    private(set) var changed: [ShardID] = []
+    /// Groups with a step that waits for the disk's scheduler or is under way.
+    private var busy: Set<GroupID> = []
+
+    init(_ context: NodeContext, replicas: any ReplicaLookup, expiries: ExpirySweep) {
+        (self.context, self.replicas, self.expiries) = (context, replicas, expiries)
+    }
+
+    private func record(_ report: ShardReport) {
+        guard reports[report.shard] != report else { return }
+        reports.set(report, for: report.shard)
+        changed.append(report.shard)
+    }
+
+    /// The shard is not here any more. It may be here in another group, with a later epoch than this.
+    func forget(_ shard: ShardID, through epoch: Epoch) {
+        if let known = reports[shard], known.epoch <= epoch { reports.remove(shard) }
+    }
+
+    /// The controllers were told.
+    func forgetChanges() { changed.removeAll(keepingCapacity: true) }
+
+    /// Called every second.
+    func tick(disks: [Disk]) {
+        let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
+        var expiring: [Int: SweepWork] = [:]
+        for replica in replicas.all {
+            let store = replica.store
+            guard isScanned(replica) else {
+                store.sizes.tickAsFollower()
+                continue
+            }
+            store.sizes.track(store.state, in: store.id)
+            store.sizes.tick(at: time)
+            expiring[replica.disk.index, default: SweepWork()].add(store.sizes.takeExpiringWrites())
+            publishSizes(of: replica)
+            requestStep(of: replica)
+        }
+        for disk in disks {
+            disk.scheduler.observe(expiringWrites: expiring[disk.index] ?? SweepWork())
+        }
+    }
+
+    /// The time estimate of a move needs the shard's size, and under load a pass can take as long as the copy.
+    func publishSize(ofFenced shard: ShardID, in replica: any HostedReplica) {
+        let store = replica.store
+        store.sizes.track(store.state, in: store.id)
+        store.sizes.reportInheritedSize(of: shard)
+        publishSizes(of: replica)
+    }
+
+    private func isScanned(_ replica: any HostedReplica) -> Bool {
+        replicas.replica(of: replica.group) === replica && replica.isLeader && !replica.isFailed
+    }
+
+    /// The scheduler's queue makes the groups of a disk take turns.
+    private func requestStep(of replica: any HostedReplica) {
+        guard isScanned(replica), replica.store.sizes.isScanning,
+            busy.insert(replica.group).inserted
+        else { return }
+        replica.disk.scheduler.request(.scan) { [unowned self] grant in
+            do throws(DatabaseError) {
+                try runStep(of: replica, bytesMax: grant.bytes)
+            } catch {
+                busy.remove(replica.group)
+                replica.disk.report(error)
+            }
+        }
+    }
+
+    /// Each step has a view of its own, so that none holds space for long.
+    private func runStep(of replica: any HostedReplica, bytesMax: Int) throws(DatabaseError) {
+        guard isScanned(replica) else { return endStep(of: replica, []) }
+        let store = replica.store
+        store.sizes.track(store.state, in: store.id)
+        let scans = store.sizes.nextScans(bytesMax: bytesMax)
+        publishSizes(of: replica)
+        guard !scans.isEmpty else { return endStep(of: replica, []) }
+        let view = try store.engine.snapshot()
+        context.jobs.fetch(on: replica.disk.scanner) {
+            defer { view.release() }
+            return SegmentScan.read(scans, from: view, bytesMax: bytesMax)
+        } then: { [unowned self] (attempted: [SegmentScan]) in
+            endStep(of: replica, attempted)
+        }
+    }
+
+    private func endStep(of replica: any HostedReplica, _ scans: [SegmentScan]) {
+        let bytes = scans.reduce(0) { $0 + $1.chargedBytes }
+        replica.disk.scheduler.charge(
+            .scan, bytes: bytes, cost: replica.store.sizes.charge(forReading: bytes))
+        for scan in scans { replica.store.sizes.didScan(scan) }
+        busy.remove(replica.group)
+        requestStep(of: replica)
+    }
+
+    /// A shard on the move keeps the figure that it left with until its new group has all of it.
+    private func publishSizes(of replica: any HostedReplica) {
+        for finding in replica.store.sizes.takeFindings() {
+            let (id, epoch) = (finding.report.shard, finding.report.epoch)
+            // The new owner may be led here too, and have reported already.
+            let isFenced = replica.store.state.shards[id]?.phase != .owned
+            if isFenced, reports[id]?.epoch ?? .none > epoch { continue }
+            record(finding.report)
+            if finding.needsSweep { expiries.add(finding.report.shard, of: replica) }
+        }
+    }
+}

@@ -1,0 +1,46 @@
+// Finds records to remove, a piece of an engine at a time, off the loop.
+
+import KVBase
+import NodeCore
+import StorageAPI
+
+/// What one step of a sweep has found.
+struct SweepSlice: Sendable {
+    struct Found: Sendable {
+        /// The storage key.
+        var key: Bytes
+        /// The size of the whole record.
+        var byteCount: Int
+    }
+
+    private(set) var found: [Found] = []
+    /// Where the next step begins; nil at the end of the range.
+    private(set) var next: Bytes?
+    private(set) var work = SweepWork()
+    private(set) var failure: DatabaseError?
+
+    /// Reads until reading and removing would use up the grant, and releases the view. Blocking.
+    init(
+        _ range: KeyRange, _ view: any EngineSnapshot, grant: IOGrant,
+        isWanted: (StoredRecord) -> Bool
+    ) {
+        defer { view.release() }
+        do throws(DatabaseError) {
+            try view.scan(range) { key, value in
+                guard work.cost < grant.bytes else {
+                    next = Bytes(key)
+                    return false
+                }
+                let byteCount = key.count + value.count
+                work.bytes += byteCount
+                if let record = StoredRecord(value), isWanted(record) {
+                    found.append(Found(key: Bytes(key), byteCount: byteCount))
+                    work.removals += 1
+                }
+                return true
+            }
+        } catch {
+            failure = error
+        }
+    }
+}

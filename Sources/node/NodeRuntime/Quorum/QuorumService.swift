@@ -1,0 +1,368 @@
+// Taking requests to quorum shards, and answering them.
+
+import EventLoop
+import KVBase
+import Metrics
+import NodeCore
+import QuorumCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import Threads
+import WireProtocol
+
+/// The origin of a request.
+enum RangeRequester {
+    /// By the connection that it came in.
+    case router(Waiter)
+    case node(NodeID)
+    /// This node's own (`AntiEntropyWorkers`).
+    case local
+}
+
+/// Serves the requests to a node's replicas of quorum tables, and runs their anti-entropy and restores.
+final class QuorumService {
+    private struct Count: Hashable {
+        var replica: ReplicaID
+        var shard: ShardID
+        var compared: ComparedRange
+    }
+
+    let antiEntropy: AntiEntropyWorkers
+    let restores: QuorumRestores
+    private let context: NodeContext
+    private let replicas: GroupReplicas
+    private let sessions: RouterSessions
+    private let controllers: ControllerLinks
+    /// The requests that are in a log or on their way there, by the token of their waiter.
+    private var waiting: [UInt64: (requester: RangeRequester, number: UInt64)] = [:]
+    private var lastToken: UInt64 = 0
+    /// The comparisons that are being computed off the loop.
+    private var counts: Set<Count> = []
+    /// Responses to this node's own requests, which are delivered in the next turn.
+    private var ownAnswers: [QuorumAnswer] = []
+
+    init(
+        _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
+        controllers: ControllerLinks, sizes: SizeScanner, archiveReads: ArchiveReads
+    ) {
+        (self.context, self.replicas) = (context, replicas)
+        (self.sessions, self.controllers) = (sessions, controllers)
+        antiEntropy = AntiEntropyWorkers(context, replicas: replicas, sizes: sizes)
+        restores = QuorumRestores(context, replicas: replicas, archiveReads: archiveReads)
+        antiEntropy.send = { [unowned self] in send($0, to: $1) }
+        restores.sendRequest = antiEntropy.send
+    }
+
+    // MARK: Requests
+
+    /// What may change something goes through the replica's log, and is answered from there. The rest shows what is
+    /// applied, and so durable.
+    func receive(_ request: QuorumRequest, for requester: RangeRequester) {
+        guard let replica = replicas[owner: request.replica], !replica.isFailed,
+            replica.core.canPropose, !context.refusesRequests, !isBusy(requester)
+        else { return answer(requester, request.number, .none, .key(.notTaken)) }
+        let held = replica.store.ranges?[request.shard]
+        if case .node(let peer) = requester, let held {
+            antiEntropy.didHear(of: held, from: peer)
+        }
+        let epoch = held?.core.epoch ?? Epoch.none
+        guard epoch == request.epoch else {
+            return answer(requester, request.number, epoch, .key(.notTaken))
+        }
+        if case .router = requester, held?.isSubstitute == false { countLoad(request, in: replica) }
+        do throws(DatabaseError) {
+            guard request.content.mayChange else {
+                context.metrics.rangeReads.increment()
+                if let content = try replica.store.answer(request) {
+                    answer(requester, request.number, epoch, content)
+                } else {
+                    count(request, in: replica, for: requester)
+                }
+                return
+            }
+            context.metrics.rangeWrites.increment()
+            if request.content.carriesPage { context.times.recordDisturbance(at: context.now) }
+            if let refusal = lackOfRoom(for: request, in: replica) {
+                return answer(requester, request.number, epoch, .key(refusal))
+            }
+            let step = RangeStep(
+                shard: request.shard, epoch: request.epoch, .request(request.content))
+            lastToken += 1
+            waiting[lastToken] = (requester, request.number)
+            try propose(
+                step, in: replica, Waiter(slot: Waiter.rangeSlot, generation: 0, token: lastToken))
+        } catch {
+            if error.fault != nil { replica.disk.report(error) }
+            answer(requester, request.number, epoch, .key(.notTaken))
+        }
+    }
+
+    /// What another owner has already may take more of a disk than a new write, as followers do: else it could not be read.
+    private func lackOfRoom(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
+        guard request.content.needsRoom else { return nil }
+        if replica.store.ranges?[request.shard]?.isSubstitute == true {
+            let isFull =
+                replica.disk.lackOfRoom != nil
+                || antiEntropy.hintBytes >= context.settings.hintsBytes
+            return isFull ? .notTaken : nil
+        }
+        if case .key(_, .store(_, isNew: false)) = request.content, !replica.disk.isSpent {
+            return nil
+        }
+        return replica.disk.lackOfRoom.map { .refused($0) }
+    }
+
+    /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
+    /// all of them get, where the shard is looked after. A page of a list counts at each owner that reads it.
+    private func countLoad(_ request: QuorumRequest, in replica: GroupReplica) {
+        guard let owned = replica.store.state.shards[request.shard] else { return }
+        func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
+            key.withUnsafeBytes {
+                replica.counter.count(
+                    owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes, .noOne)
+            }
+        }
+        switch request.content {
+        case .key(let key, .ask(withValues: true)): count(key, isWrite: false, bytes: 0)
+        case .key(let key, .store(let record, isNew: true))
+        where antiEntropy.isAssigned(request.shard):
+            count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
+        case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
+        case .page: replica.counter.countList([owned], from: [], .noOne)
+        default: break
+        }
+    }
+
+    private func propose(
+        _ step: RangeStep, in replica: GroupReplica, _ waiter: Waiter
+    ) throws(DatabaseError) {
+        var writer = ByteWriter()
+        step.encode(for: replica.group, into: &writer)
+        do throws(DatabaseError) {
+            try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
+                try replica.enqueue(bytes, keyHash: nil, waiter: waiter)
+            }
+        } catch {
+            _ = removeWaiting(waiter)
+            throw error
+        }
+    }
+
+    /// A router that does not take its answers gets no more.
+    private func isBusy(_ requester: RangeRequester) -> Bool {
+        guard case .router(let waiter) = requester else { return false }
+        return sessions[waiter]?.isBusy(for: .max) ?? true
+    }
+
+    /// Sums that are finer than those that are kept.
+    private func count(
+        _ request: QuorumRequest, in replica: GroupReplica, for requester: RangeRequester
+    ) {
+        guard case .compare(let compared) = request.content,
+            let held = replica.store.ranges?[request.shard]
+        else { return }
+        // It is asked again each second until one is answered: a scan for each would never catch up.
+        let question = Count(replica: replica.id, shard: request.shard, compared: compared)
+        guard counts.insert(question).inserted else { return }
+        count(compared, of: held, in: replica) { [unowned self] parts in
+            counts.remove(question)
+            if let parts { answer(requester, request.number, request.epoch, .parts(parts)) }
+        }
+    }
+
+    /// Counts records off the loop. Nil where one cannot be read.
+    private func count(
+        _ compared: ComparedRange, of held: HeldRange, in replica: GroupReplica,
+        then finish: @escaping ([KeyPart]?) -> Void
+    ) {
+        let stored = StorageLayout.range(replica.store.id, held.shard.table, compared.range)
+        let conflicts = held.terms.conflicts
+        do throws(DatabaseError) {
+            let view = try replica.store.engine.snapshot()
+            context.jobs.fetch(on: replica.disk.scanner) {
+                defer { view.release() }
+                return Self.parts(of: compared, in: view, stored, conflicts)
+            } then: { parts in
+                finish(parts)
+            }
+        } catch {
+            finish(nil)
+            replica.disk.report(error)
+        }
+    }
+
+    /// `stored`: the range as it lies in the engine.
+    private static func parts(
+        of compared: ComparedRange, in view: any EngineSnapshot, _ stored: KeyRange,
+        _ conflicts: Conflicts
+    ) -> [KeyPart]? {
+        var parts = KeyParts(compared)
+        var isWhole = true
+        do throws(DatabaseError) {
+            try view.scan(stored) { key, value in
+                guard let record = try? ReplicaStore.record(value, conflicts) else {
+                    isWhole = false
+                    return false
+                }
+                let routedKey = Bytes(key[StorageLayout.keyPrefixByteCount...])
+                parts.add(routedKey, sum: record.sum(of: routedKey))
+                return !parts.isDone
+            }
+        } catch {
+            return nil
+        }
+        return isWhole ? parts.parts : nil
+    }
+
+    /// `NodeCommand.Action.hold`.
+    func hold(
+        _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
+        _ terms: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
+    ) {
+        guard let replica = replicas[owner: id], !replica.isFailed else {
+            return controllers.finish(
+                waiter, error: DatabaseError(.refused, "replica \(id) is not on this node"))
+        }
+        guard replica.core.canPropose else {
+            return controllers.finish(
+                waiter,
+                error: DatabaseError(
+                    .unavailable, "replica \(id) has just started and is not ready; retry shortly"))
+        }
+        do throws(DatabaseError) {
+            let step = RangeStep(
+                shard: shard.id, epoch: placement.epoch,
+                .hold(shard, partitioning, placement, terms, isFirst: isFirst))
+            try propose(step, in: replica, waiter)
+        } catch {
+            controllers.finish(waiter, error: error)
+        }
+    }
+
+    // MARK: Answers
+
+    /// `payload`: a `QuorumAnswer` whose number is not filled in.
+    func answerRange(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
+        guard let (requester, number) = removeWaiting(waiter) else { return }
+        var reader = ByteReader(payload)
+        guard let made = try? QuorumAnswer(from: &reader) else { return }
+        answer(requester, number, made.epoch, made.content)
+    }
+
+    /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
+    func answerRange(_ waiter: Waiter, error: DatabaseError) {
+        guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
+            return
+        }
+        answer(requester, number, .none, .key(.notTaken))
+    }
+
+    private func answer(
+        _ requester: RangeRequester, _ number: UInt64, _ epoch: Epoch,
+        _ content: QuorumAnswer.Content
+    ) {
+        let answer = QuorumAnswer(
+            number: number, epoch: epoch, strain: UInt8(clamping: context.times.strain),
+            content: content)
+        switch requester {
+        case .router(let waiter):
+            context.times.recordRange(cameAt: waiter.received)
+            sessions.session(of: waiter)?.respond(as: .quorumAnswers) { answer.encode(into: &$0) }
+        case .node(let node):
+            context.peers.send(.quorumAnswers, to: node) { answer.encode(into: &$0) }
+        case .local:
+            // Who asks is still at it.
+            if ownAnswers.isEmpty {
+                context.loop.schedule(after: .zero) { [unowned self] in takeOwnAnswers() }
+            }
+            ownAnswers.append(answer)
+        }
+    }
+
+    private func removeWaiting(_ waiter: Waiter) -> (requester: RangeRequester, number: UInt64)? {
+        waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
+    }
+
+    private func takeOwnAnswers() {
+        let answers = ownAnswers
+        ownAnswers = []
+        for answer in answers { receive(answer) }
+    }
+
+    /// To what this node has asked.
+    func receive(_ answer: QuorumAnswer) {
+        if !restores.receive(answer) { antiEntropy.receive(answer) }
+    }
+
+    /// Asks one of the replicas, here or elsewhere, for a worker.
+    private func send(_ request: QuorumRequest, to node: NodeID?) {
+        if replicas[owner: request.replica] != nil {
+            receive(request, for: .local)
+        } else if let node, context.peers.isOpen(node) {
+            context.peers.send(.quorumRequests, to: node) { request.encode(into: &$0) }
+        } else {
+            answer(.local, request.number, .none, .key(.notTaken))
+        }
+    }
+
+    // MARK: Maintenance
+
+    /// Called every tick.
+    func tick(_ rollbackGuard: RollbackGuard) {
+        for replica in replicas.owners where !replica.isFailed {
+            if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
+                replica.step(.nominate(replica.core.term.next()))
+            }
+            guard replica.core.canPropose, !replica.store.engine.isHeldUp else { continue }
+            do throws(DatabaseError) {
+                try replica.store.forgetDeletes(count: 100)
+            } catch {
+                replica.disk.report(error)
+            }
+            countNewPart(of: replica)
+        }
+        antiEntropy.tick()
+    }
+
+    private func countNewPart(of replica: GroupReplica) {
+        guard let (shard, range) = replica.store.ranges?.nextCount(),
+            let held = replica.store.ranges?[shard]
+        else { return }
+        // All of it in one part.
+        count(ComparedRange(range: range, bits: 65), of: held, in: replica) { parts in
+            guard let parts, !replica.isFailed else { return }
+            do throws(DatabaseError) {
+                try replica.store.finishCount(shard, range, parts[0])
+            } catch {
+                replica.disk.report(error)
+            }
+        }
+    }
+}
+
+extension QuorumRequest.Content {
+    var mayChange: Bool {
+        switch self {
+        case .key(_, .ask), .step(.tell), .compare, .kept, .page: false
+        case .key, .step, .copies, .fill, .refill: true
+        }
+    }
+
+    /// Deletes are always taken.
+    fileprivate var needsRoom: Bool {
+        switch self {
+        case .key(_, .store(let record, _)): !record.values.isEmpty
+        case .key(_, .put(let value, _)): value != nil
+        default: carriesPage
+        }
+    }
+
+    fileprivate var carriesPage: Bool {
+        switch self {
+        case .copies(let entries), .fill(let entries, _, _), .refill(let entries, _):
+            !entries.isEmpty
+        default: false
+        }
+    }
+}

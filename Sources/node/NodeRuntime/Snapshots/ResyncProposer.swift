@@ -1,0 +1,47 @@
+// Logs `resync` for a leader that is suspect.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import SystemdSupport
+
+final class ResyncProposer {
+    /// A proposal may be lost. A second one only repeats work.
+    private static let retryInterval = Nanoseconds.seconds(5)
+
+    private unowned let replica: any HostedReplica
+    private let context: NodeContext
+    private var notBefore = Instant.origin
+
+    init(_ replica: any HostedReplica, _ context: NodeContext) {
+        (self.replica, self.context) = (replica, context)
+    }
+
+    private var isDue: Bool { replica.store.isSuspect && replica.mayCopy }
+
+    func tick() {
+        guard isDue, context.now >= notBefore else { return }
+        notBefore = .distantFuture
+        // A cancelled ingestion may still be writing. It must end before another replica copies these records.
+        replica.disk.checkpoint(replica.store.engine) { [weak self] in
+            guard let self else { return }
+            notBefore = context.now + Self.retryInterval
+            if isDue { propose() }
+        }
+    }
+
+    private func propose() {
+        let (log, group) = (context.log, LogField("group", replica.group))
+        do throws(DatabaseError) {
+            let command = LogCommand.resync(reference: replica.id)
+            try replica.enqueue(unawaited: command.encoded(for: replica.group, at: context.level))
+            log.notice(
+                "replicas may differ after an unsafe quorum recovery: resynchronizing followers from the leader",
+                [group])
+        } catch {
+            log.info(
+                "cannot start resynchronizing followers from the leader yet",
+                [group, LogField("reason", error.message)])
+        }
+    }
+}

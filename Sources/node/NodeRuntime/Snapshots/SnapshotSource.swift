@@ -1,0 +1,116 @@
+// What every replica does for the snapshot transfers of others: it keeps a change journal, and answers pulls.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import Synchronization
+import SystemdSupport
+
+final class SnapshotSource {
+    /// A snapshot transfer that takes longer is worth a checkpoint, after which the journal survives a crash.
+    private static let checkpointAfter = Nanoseconds.seconds(1)
+
+    private final class Revocation: Sendable {
+        let isRevoked = Atomic<Bool>(false)
+    }
+
+    private struct Pull: BlockSource {
+        var view: StoreView
+        var query: SnapshotQuery
+        var revocation: Revocation
+        var sentBytes: Counter
+
+        func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
+            let answer = try SnapshotPullReader(view, into: writer).answer(query)
+            sentBytes.increment(by: UInt64(writer.byteCount))
+            // The files of a store that is given up are dropped whatever views there are.
+            if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
+                throw DatabaseError(
+                    .unavailable,
+                    "snapshot transfer failed: the source replica has discarded its records")
+            }
+            return answer.encoded()
+        }
+    }
+
+    private let context: NodeContext
+    private let store: ReplicaStore
+    private let disk: Disk
+    private var readers = JournalReaders()
+    /// The views of targets that are settling.
+    private var kept: [ReplicaID: (view: StoreView, usedAt: Instant)] = [:]
+    private var revocation = Revocation()
+    private var checkpointAt = Instant.distantFuture
+
+    init(of store: ReplicaStore, on disk: Disk, _ context: NodeContext) {
+        (self.store, self.disk, self.context) = (store, disk, context)
+        if store.journal != nil { readers.didRecoverJournal(now: context.now) }
+    }
+
+    var isIdle: Bool { readers.isEmpty && kept.isEmpty && store.journal == nil }
+
+    func open(_ query: SnapshotQuery) throws(DatabaseError) -> any BlockSource {
+        keepJournal(after: .none, for: query.target)
+        let view = try StoreView.answering(query, from: store, kept: kept[query.target]?.view)
+        kept[query.target] = query.progress.isSettling ? (view, context.now) : nil
+        return Pull(
+            view: view, query: query, revocation: revocation,
+            sentBytes: context.metrics.snapshotBytesSent)
+    }
+
+    func keepJournal(after position: LogIndex, for target: ReplicaID) {
+        let now = context.now
+        readers.retain(after: position, for: target, now: now)
+        guard store.journal == nil else { return }
+        do throws(DatabaseError) {
+            store.journal = try ChangeJournal(starting: store.id, in: store.engine)
+            checkpointAt = now + Self.checkpointAfter
+        } catch {
+            disk.report(error)
+        }
+    }
+
+    func release(_ target: ReplicaID) {
+        readers.release(target)
+        kept[target] = nil
+    }
+
+    /// The store is about to be replaced or removed.
+    func revokeViews() {
+        revocation.isRevoked.store(true, ordering: .sequentiallyConsistent)
+        revocation = Revocation()
+        kept = [:]
+    }
+
+    func tick(_ now: Instant, membership: Membership) {
+        kept = kept.filter { now - $0.value.usedAt < SnapshotLease.duration }
+        readers.expire(membership, now: now)
+        guard let journal = store.journal else { return }
+        // Above what is written between two rounds of changes, unless the disk has no room even for that.
+        let share = disk.lackOfRoom == nil ? disk.size.totalBytes / 20 : 0
+        let bytesMax: UInt64 = disk.isSpent ? 4 << 20 : max(64 << 20, share)
+        let isTooLarge = journal.untrimmedBytes > bytesMax
+        if isTooLarge {
+            context.log.warning(
+                "change journal dropped because disk space is low: a snapshot transfer in"
+                    + " progress may have to restart",
+                [LogField("group", store.group), LogField("bytes", journal.untrimmedBytes)])
+        }
+        do throws(DatabaseError) {
+            if readers.isEmpty || isTooLarge {
+                try journal.deleteAll()
+                store.journal = nil
+                return
+            }
+            try journal.trim(before: min(readers.oldestPosition, store.state.applied.index))
+        } catch {
+            return disk.report(error)
+        }
+        guard checkpointAt <= now else { return }
+        checkpointAt = .distantFuture
+        // Its file, however small, could start a compaction on every replica while the group lacks one.
+        disk.expectSlices(in: store.engine)
+        disk.checkpoint(store.engine, isAwaited: false) {}
+    }
+}

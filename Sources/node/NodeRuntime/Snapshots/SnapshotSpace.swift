@@ -1,0 +1,111 @@
+// Room for a snapshot transfer on the target's disk, if necessary at the cost of the replica's old records.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import SystemdSupport
+
+final class SnapshotSpace {
+    private unowned let replica: any SnapshotReceiving
+    private let context: NodeContext
+    /// Returns the `claimedBytes` of the other replicas on the disk.
+    private let otherClaims: () -> [UInt64]
+    private var admission = SnapshotAdmission()
+    private var measurement: StoreMeasurement?
+    /// Copies that have room on this disk, including this one.
+    private(set) var snapshotCount = 1
+    /// The replica must take no entries and no votes meanwhile.
+    private(set) var isDroppingRecords = false
+
+    init(
+        _ replica: any SnapshotReceiving, _ context: NodeContext,
+        otherClaims: @escaping () -> [UInt64]
+    ) {
+        (self.replica, self.context, self.otherClaims) = (replica, context, otherClaims)
+    }
+
+    /// While the copy does not fit.
+    var shortage: SpaceShortage? { admission.shortage }
+
+    /// Between two reviews a fast copy can use up a small disk.
+    var allowsPull: Bool { admission.claimedBytes > 0 && room.availableBytes > 0 }
+
+    var claimedBytes: UInt64 { admission.claimedBytes }
+
+    func release() { (admission, measurement) = (SnapshotAdmission(), nil) }
+
+    /// Called with each lease, so that its word about the majority is fresh.
+    func review(_ lease: SnapshotLease, for copy: SnapshotCopy) {
+        let disk = replica.disk
+        let claims = otherClaims().filter { $0 > 0 }
+        snapshotCount = claims.count + 1
+        let wasShort = shortage != nil
+        var room = room
+        if wasShort { room.oldBytes = measureOldRecords() } else { measurement = nil }
+        let stored = replica.store.engine.estimatedBytes(in: [StorageLayout.records(copy.store)])
+        admission.review(
+            lease, room: room, copiedBytes: stored?.first ?? copy.plan.pulled.bytes,
+            otherClaims: claims.reduce(0, +), now: context.now)
+        if let shortage, !wasShort {
+            context.log.warning(
+                "not enough free space: an incoming snapshot does not fit on the disk",
+                [
+                    LogField("group", replica.group), LogField("path", disk.path),
+                    LogField("needed_bytes", shortage.neededBytes),
+                    LogField("available_bytes", shortage.availableBytes),
+                ])
+        }
+        if admission.shouldReleaseSpace { disk.releaseUnusedSpace(of: replica.store.engineKind) }
+        if admission.shouldDropRecords { dropRecords() }
+    }
+
+    private var room: SnapshotCapacity {
+        let disk = replica.disk
+        var room = SnapshotCapacity()
+        room.freeBytes = disk.size.freeBytes
+        room.reservedBytes =
+            DiskSpace.floor(of: disk.size.totalBytes) + disk.engineFigures.unflushedBytes
+        if replica.store.engineKind == .btree {
+            let statistics = replica.store.engine.statistics
+            room.engineKeepsSpace = true
+            room.reusableBytes = statistics.diskBytes - statistics.liveBytesOnDisk
+        }
+        return room
+    }
+
+    /// 0 while garbage or log segments are being deleted, which may make room by itself.
+    private func measureOldRecords() -> UInt64 {
+        let store = replica.store
+        guard store.state.shards.count > 0, store.garbage.isEmpty, !replica.disk.logTrims.isAwaited
+        else { return 0 }
+        if let estimate = store.estimatedDiskBytes { return estimate }
+        if measurement?.store != store.id {
+            measurement = StoreMeasurement(of: store, on: replica.disk, jobs: context.jobs)
+        }
+        return measurement?.bytes ?? 0
+    }
+
+    /// Leaves the replica as if its engine were put back from an empty copy: it votes as if it still had its log, and
+    /// does not stand. The engine becomes durable first, and a start in between finds `Restart.engineBehind`.
+    private func dropRecords() {
+        let (store, disk) = (replica.store, replica.disk)
+        let (last, membership) = (replica.core.lastPosition, replica.core.membership)
+        let owed = replica.core.owesEntries ? replica.core.owed ?? last : last
+        context.log.warning(
+            "dropping the replica's outdated records to make room for a snapshot",
+            [LogField("group", replica.group), LogField("path", disk.path)])
+        disk.releaseReserves()
+        let empty = disk.allocateStore()
+        do throws(DatabaseError) {
+            try store.recordOwed(owed)
+            try replica.dropRecords(of: membership, in: empty) { [unowned self] in
+                isDroppingRecords = false
+            }
+            (isDroppingRecords, measurement) = (true, nil)
+        } catch {
+            disk.report(error)
+        }
+    }
+}

@@ -1,0 +1,191 @@
+// A replica's three roles in the pulled snapshots of format version 6: leader, source and target.
+
+import EventLoop
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+
+/// Delivers notices about the snapshot of `member`, also to this node.
+protocol SnapshotNoticeSender: AnyObject {
+    func send(_ notice: SnapshotNotice, about member: ReplicaID, to node: NodeID?)
+    func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID)
+}
+
+/// Routes notices and time to the roles. Its timer runs only while one of them has work.
+final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
+    let space: SnapshotSpace
+    private unowned let replica: any SnapshotSending & SnapshotReceiving
+    private let context: NodeContext
+    private let transfers: Transfers
+    private let sizes: SizeScanner
+    private lazy var leader = SnapshotLeader(replica, context, sizes: sizes, notices: self)
+    private lazy var target = SnapshotTarget(
+        replica, context, transfers: transfers, notices: self, space: space)
+    private let source: SnapshotSource
+    private let resync: ResyncProposer
+    private var timer: LoopTimer?
+    private var requestDue = Instant.origin
+
+    /// See `SnapshotSpace` for `otherClaims`.
+    init(
+        _ replica: any SnapshotSending & SnapshotReceiving, _ context: NodeContext,
+        transfers: Transfers, sizes: SizeScanner, otherClaims: @escaping () -> [UInt64]
+    ) {
+        (self.replica, self.context, self.transfers, self.sizes) = (
+            replica, context, transfers, sizes
+        )
+        space = SnapshotSpace(replica, context, otherClaims: otherClaims)
+        source = SnapshotSource(of: replica.store, on: replica.disk, context)
+        resync = ResyncProposer(replica, context)
+    }
+
+    deinit { timer?.cancel() }
+
+    /// Takes up the journal and the copy that an earlier process left.
+    func recover(_ copy: (store: StoreID, progress: SnapshotPullProgress)?) {
+        if let copy { target.begin(into: copy.store, from: copy.progress) }
+        if !isIdle { startTimer() }
+    }
+
+    /// The replica has ended.
+    func end() {
+        timer.take()?.cancel()
+        leader.cancelAll()
+        source.revokeViews()
+        target.stop()
+    }
+
+    func willNeedResync() { startTimer() }
+    func willSwitchStore() { source.revokeViews() }
+    func didRemoveReplica() { target.didRemoveReplica() }
+
+    // MARK: Leader
+
+    /// These two include pushed snapshots.
+    var sendingCount: Int { leader.count + (replica.pushedSnapshots?.sendingCount ?? 0) }
+    func progressBytes(of member: ReplicaID) -> UInt64? {
+        leader.progressBytes(of: member)
+            ?? replica.pushedSnapshots?.progressBytes(of: member)
+    }
+
+    func start(for member: ReplicaID) {
+        startTimer()
+        leader.start(member)
+    }
+
+    /// Pauses the member's snapshot for `NodeCommand.holdTime`, also one that has yet to begin.
+    func hold(for member: ReplicaID) { leader.hold(member) }
+    func isHeld(_ member: ReplicaID) -> Bool { leader.isHeld(member) }
+
+    // MARK: Target
+
+    /// A pulled or a pushed snapshot.
+    var isReceiving: Bool { orderedIn != nil || replica.pushedSnapshots?.store != nil }
+    /// The term of the leader that has ordered a snapshot transfer.
+    var orderedIn: Term? { target.orderedIn }
+    /// The store that is being filled.
+    var store: StoreID? { target.store }
+
+    var shortage: SpaceShortage? { space.shortage }
+
+    /// The nodes that the controller has named as sources for this new replica.
+    func trust(_ sources: [NodeID]) { target.trusted = sources }
+
+    /// For a follower that cannot use the log. The request may be lost: repeat it as often as convenient.
+    func requestSnapshot() {
+        let now = context.now
+        guard requestDue <= now, !isReceiving, !replica.isLeader else { return }
+        requestDue = now + .seconds(1)
+        send(.request, about: replica.id, to: replica.nodeOf(replica.core.leader))
+    }
+
+    // MARK: Messages
+
+    /// A node that reaches the format version later than its peers joins in when they repeat themselves.
+    private var takesPart: Bool { replica.isLed && context.level >= .bulkTransfers }
+
+    func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {
+        let query = try SnapshotQuery.decode(query)
+        guard takesPart, !replica.isInstallingSnapshot, !replica.store.isSuspect,
+            replica.core.node(of: query.target) == requester
+        else {
+            throw DatabaseError(
+                .unavailable,
+                "replica \(replica.id) is not ready to send snapshot data to replica \(query.target) yet"
+            )
+        }
+        startTimer()
+        return try source.open(query)
+    }
+
+    func receive(notice bytes: Bytes, from sender: NodeID) throws(DatabaseError) {
+        let (member, notice) = try SnapshotNotice.decode(bytes)
+        guard takesPart else { return }
+        startTimer()
+        let isFromTarget = replica.core.node(of: member) == sender
+        let mayAskForJournal = isFromTarget || sender == replica.leaderNode
+        switch notice {
+        case .lease(let lease):
+            guard member == replica.id, lease.term == replica.core.term, !replica.isLeader,
+                replica.isHeard(lease.leader, at: sender)
+            else { return }
+            target.receive(lease, from: sender)
+        case .request:
+            if isFromTarget { replica.step(.snapshotRequested(by: member)) }
+        case .resync:
+            if isFromTarget { leader.didRequestResync(member) }
+        case .progress(let lease, let view, let bytes):
+            if isFromTarget { leader.didProgress(member, lease: lease, view: view, bytes: bytes) }
+        case .done(let lease, let position):
+            if isFromTarget { leader.didFinish(member, lease: lease, at: position) }
+        case .keepJournal(let position):
+            if mayAskForJournal { source.keepJournal(after: position, for: member) }
+        case .releaseJournal:
+            if mayAskForJournal { source.release(member) }
+        }
+    }
+
+    func send(_ notice: SnapshotNotice, about member: ReplicaID, to node: NodeID?) {
+        guard let node else { return }
+        let bytes = notice.encoded(target: member)
+        if node == context.cluster.node {
+            // What was just encoded decodes.
+            try? receive(notice: bytes, from: node)
+        } else {
+            transfers.notify(.replica, of: replica.group, at: node, bytes)
+        }
+    }
+
+    /// All but `member` itself.
+    func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID) {
+        for other in replica.core.membership.all where other.replica != member {
+            send(notice, about: member, to: other.node)
+        }
+    }
+
+    // MARK: Time
+
+    private func startTimer() {
+        guard timer == nil, !replica.isFailed else { return }
+        timer = context.loop.schedule(
+            after: SnapshotLease.interval, repeating: SnapshotLease.interval
+        ) { [weak self] in self?.tick() }
+    }
+
+    private func tick() {
+        let now = context.now
+        leader.tick(now)
+        target.tick(now)
+        source.tick(now, membership: replica.core.membership)
+        resync.tick()
+        if replica.needsResync, !replica.isLeader, now >= target.resyncDue {
+            send(.resync, about: replica.id, to: replica.nodeOf(replica.core.leader))
+        }
+        if isIdle { timer.take()?.cancel() }
+    }
+
+    private var isIdle: Bool {
+        leader.count == 0 && source.isIdle && target.isIdle && !replica.needsResync
+    }
+}
