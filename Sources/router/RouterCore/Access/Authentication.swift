@@ -73,7 +73,7 @@ struct Authentication {
         return hasExpired
     }
 
-    mutating func noteRequest() { hasRequested = true }
+    mutating func recordRequest() { hasRequested = true }
 
     /// Whether requiring authentication and TLS would break this client.
     func reliesOnOpenAccess(isEncrypted: @autoclosure () -> Bool) -> Bool {

@@ -1,6 +1,3 @@
-// Operations that read keys and then write on the condition that those are unchanged: a copy, a move, or a put of absent
-// keys. They run alone on their connection, and start over after a conflict.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -16,35 +13,54 @@ private struct Exchange {
     let goal: Goal
     let format: ReplyFormat
     let slot: UInt32
-    /// Of the keys that were read; `.zero` for a missing one.
+    /// The sequencers of the keys that were read; `.zero` for a missing one.
     var sequencers: [Sequencer]
     var pendingReads: Int
     /// The response for the first key.
     var source: Bytes = []
 }
 
-struct ExchangeExecutor: SessionComponent {
-    struct State {
-        fileprivate var running: Exchange?
-    }
-
+/// Reads keys and then writes on the condition that they are unchanged, for a copy, a move, or a put of absent
+/// keys. Such a command runs alone on its connection, and starts over after a conflict.
+final class ExchangeExecutor {
     /// Values of `Destination.part`. Lower ones are reads of keys, and none may be `ProgramSender.part`.
     private static let writePart = UInt32.max
     private static let confirmationPart = UInt32.max - 1
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let plans: PlanSender
+    private let standalone: StandaloneProgram
+    private let databases: DatabaseCommands
 
-    func reset() { session.exchangeState.running = nil }
+    private var running: Exchange?
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
+        _ tableWaiter: TableWaiter, _ sender: OperationSender, _ plans: PlanSender,
+        _ standalone: StandaloneProgram, _ databases: DatabaseCommands
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
+        (self.tableWaiter, self.sender, self.plans) = (tableWaiter, sender, plans)
+        (self.standalone, self.databases) = (standalone, databases)
+    }
+
+    func reset() { running = nil }
 
     /// A copy reads only the source, so its keys may be in different groups or databases.
     func copy(_ request: CopyRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
-        let target = request.database ?? session.database
-        if target != session.database {
+        let target = request.database ?? keyspace.database
+        if target != keyspace.database {
             guard try databases.areAvailable(for: command) else { return }
             guard router.core.map.table(of: target) != nil else {
-                return session.awaitTable(command, target.encodedTableName)
+                return tableWaiter.awaitTable(command, target.encodedTableName)
             }
         } else if request.database != nil, compareBytes(command[1], command[2]) == 0 {
             throw .sameObject
@@ -61,19 +77,21 @@ struct ExchangeExecutor: SessionComponent {
     private func begin(
         _ goal: Exchange.Goal, reading positions: [Int], _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard keyRoute(command[1]) != nil else { return createNames(command) }
+        guard keyspace.keyRoute(command[1]) != nil else {
+            return tableWaiter.awaitKeyspace(command)
+        }
         let format = try id.definition.reply.bound(to: command)
-        session.postpone(command, .working)
-        let slot = session.openSlot(id)
-        session.exchangeState.running = Exchange(
+        pipeline.postpone(command, .working)
+        let slot = pipeline.openSlot(id)
+        running = Exchange(
             goal: goal, format: format, slot: slot, sequencers: positions.map { _ in .zero },
             pendingReads: positions.count)
         // A read that fails at once ends the command.
-        for (part, position) in positions.enumerated() where replies.ring.isOpen(slot) {
+        for (part, position) in positions.enumerated() where pipeline.replies.ring.isOpen(slot) {
             let projection: Projection =
                 if part == 0, case .copy = goal { .content } else { .metadata }
             sender.look(
-                at: command[position], projection, Destination(session.client, slot, UInt32(part)))
+                at: command[position], projection, pipeline.destination(slot, UInt32(part)))
         }
     }
 
@@ -92,26 +110,26 @@ struct ExchangeExecutor: SessionComponent {
     private func didRead(_ part: Int, _ answer: OperationAnswer) throws(DatabaseError) {
         if let error = answer.databaseError { throw error }
         if answer.isFound {
-            session.exchangeState.running!.sequencers[part] = answer.sequencer
-            if part == 0 { session.exchangeState.running!.source = Bytes(answer.payload) }
+            self.running!.sequencers[part] = answer.sequencer
+            if part == 0 { self.running!.source = Bytes(answer.payload) }
         }
-        session.exchangeState.running!.pendingReads -= 1
-        guard let running = session.exchangeState.running, running.pendingReads == 0 else { return }
-        let encoded = session.deferred.command
+        self.running!.pendingReads -= 1
+        guard let running = self.running, running.pendingReads == 0 else { return }
+        let encoded = pipeline.deferred.command
         CommandReader.read(encoded) { write(running, $0) }
     }
 
     private func write(_ running: Exchange, _ command: ParsedCommand) {
-        if let denial = reauthorization.denial(of: command) {
-            return session.refuse(denial, in: takeRunning().slot)
+        if let denial = connection.currentDenial(of: command) {
+            return pipeline.refuse(denial, in: takeRunning().slot)
         }
-        var target = session.database
+        var target = keyspace.database
         if case .copy(let request) = running.goal { target = request.database ?? target }
         // The database's table exists, unless it was dropped or the map is being repaired.
         guard let route = router.core.map.route(ofName: command[2], in: target) else {
-            return session.startOver()
+            return pipeline.startOver()
         }
-        let destination = Destination(session.client, running.slot, Self.writePart)
+        let destination = pipeline.destination(running.slot, Self.writePart)
         let found = running.sequencers
         switch running.goal {
         case .putIfAbsent(let request):
@@ -129,13 +147,14 @@ struct ExchangeExecutor: SessionComponent {
                         DatabaseError(.malformed, "corrupt record: cannot decode the stored value"))
                 }
                 if value.kind.isCollection, request.database == nil,
-                    value.pageOwner != 0 || router.core.map.isUndivided(session.database)
+                    value.pageOwner != 0 || router.core.map.isUndivided(keyspace.database)
                 {
-                    return programs.takeOver()
+                    return pipeline.restartAsProgram()
                 }
                 if value.pageOwner != 0 || value.kind == .pagedHash, request.database != nil {
-                    let copy = CollectionCopy(command, request, slot: takeRunning().slot)
-                    return copy.start(in: session)
+                    let copy = CollectionCopy(
+                        command, request, slot: takeRunning().slot, pipeline, standalone)
+                    return copy.start(from: keyspace.database)
                 }
                 let replaces = request.replacesDestination
                 guard request.removesSource else {
@@ -154,17 +173,16 @@ struct ExchangeExecutor: SessionComponent {
 
     /// A move is refused only if both keys exist at one moment, which two separate reads do not show.
     private func confirmBothExist(_ command: ParsedCommand) {
-        let destination = Destination(
-            session.client, session.exchangeState.running!.slot, Self.confirmationPart)
+        let destination = pipeline.destination(running!.slot, Self.confirmationPart)
         var plan = TransactionPlan()
         for name in [command[1], command[2]] {
             plan.add(
-                .look, flags: .withoutValue, route: keyRoute(name)!, key: name,
+                .look, flags: .withoutValue, route: keyspace.keyRoute(name)!, key: name,
                 value: .noBytes, for: destination)
         }
         // Two groups have no common moment.
         if case .apart = plan.obstacle { return end(isApplied: false) }
-        session.submit(plan, destination)
+        plans.submit(plan, destination)
     }
 
     private func transact(
@@ -174,55 +192,55 @@ struct ExchangeExecutor: SessionComponent {
     ) {
         var plan = TransactionPlan()
 
-        for (name, sequencer) in seen { plan.watch(name, at: keyRoute(name)!, sequencer) }
+        for (name, sequencer) in seen { plan.watch(name, at: keyspace.keyRoute(name)!, sequencer) }
         for (name, action) in updates {
             var update = ByteWriter()
             RecordUpdate(action).encode(into: &update)
             update.bytes.withUnsafeBytes {
                 plan.add(
-                    .updateName, route: keyRoute(name)!, key: name, value: $0,
+                    .updateName, route: keyspace.keyRoute(name)!, key: name, value: $0,
                     for: destination)
             }
         }
-        session.submit(plan, destination)
+        plans.submit(plan, destination)
     }
 
     private func didConfirm(_ answer: OperationAnswer) throws(DatabaseError) {
-        if answer.error == .staleEpoch { return session.startOver() }
+        if answer.error == .staleEpoch { return pipeline.startOver() }
         if let error = answer.databaseError { throw error }
-        guard try answer.parts().allSatisfy(\.isFound) else { return session.startOver() }
+        guard try answer.parts().allSatisfy(\.isFound) else { return pipeline.startOver() }
         end(isApplied: false)
     }
 
     private func didWrite(_ answer: OperationAnswer) throws(DatabaseError) {
         if answer.error == .staleEpoch || answer.error == .conditionFailed {
-            return session.startOver()
+            return pipeline.startOver()
         }
-        let id = commandID(session.exchangeState.running!.slot)
-        if let error = responses.error(of: id, answer) { throw error }
-        if case .copy(let request) = session.exchangeState.running!.goal, !request.removesSource {
+        let id = pipeline.commandID(running!.slot)
+        if let error = router.clientError(of: id, answer) { throw error }
+        if case .copy(let request) = running!.goal, !request.removesSource {
             return end(isApplied: try answer.updateAnswer().answer.isMet)
         }
         for part in try answer.parts() {
-            if let error = responses.error(of: id, part) { throw error }
+            if let error = router.clientError(of: id, part) { throw error }
         }
         end(isApplied: true)
     }
 
     // MARK: Replies
 
-    private func takeRunning() -> Exchange { session.exchangeState.running.take()! }
+    private func takeRunning() -> Exchange { running.take()! }
 
     private func end(isApplied: Bool) {
         let running = takeRunning()
         let result = StoreResult(exists: running.sequencers[0] != .zero, isApplied: isApplied)
-        session.count(.put, nil, slot: running.slot)
-        session.finish(running.slot) { running.format.write(count: 1, into: &$0) { _ in result } }
+        pipeline.count(.put, nil, slot: running.slot)
+        pipeline.finish(running.slot) { running.format.write(count: 1, into: &$0) { _ in result } }
     }
 
     private func fail(_ error: DatabaseError) {
         let slot = takeRunning().slot
-        session.count(.put, error.code, slot: slot)
-        session.finish(slot) { $0.error(error) }
+        pipeline.count(.put, error.code, slot: slot)
+        pipeline.finish(slot) { $0.error(error) }
     }
 }

@@ -1,27 +1,49 @@
-// Operations on the fields of a hash. On a table each field is an operation; any other name goes to
-// `ProgramExecutor` or, where hashes cannot have pages, to `InlineHashExecutor`.
-
 import KVBase
 import RESP
 import RedisCommands
 import ShardCore
 import ValueCore
 
-struct HashExecutor: SessionComponent {
-    let session: ClientSession
+/// Executes operations on the fields of a hash. On a table each field is an operation; any other name goes to
+/// `ProgramExecutor` or, where hashes cannot have pages, to `InlineHashExecutor`.
+final class HashExecutor {
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+    private let scans: ScanExecutor
+    private let inlineHashes: InlineHashExecutor
+    private let programs: ProgramExecutor
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
+        _ collector: ReplyCollector, _ scans: ScanExecutor, _ inlineHashes: InlineHashExecutor,
+        _ programs: ProgramExecutor
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
+        (self.collector, self.scans, self.inlineHashes) = (collector, scans, inlineHashes)
+        self.programs = programs
+    }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
-        guard let first = tableRoute(command, key: command[positions.lowerBound]) else {
-            if evaluation.takesHashes { return try programs.take(command, id) }
+        guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
+            if evaluation.takesHashes { return try programs.execute(command, id) }
             return try inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
         let flags = id.traits.projection!.flags
         let slot = try collector.open(command, id, parts: positions.count).slot
         collector.forEachDistinct(positions, of: command, slot) { key, destination in
-            let route = destination.part == 0 ? first : tableRoute(command, key: key)!
+            let route = destination.part == 0 ? first : keyspace.tableRoute(command, key: key)!
             sender.submit(code, flags, nil, route, key, .noBytes, destination)
         }
     }
@@ -29,9 +51,9 @@ struct HashExecutor: SessionComponent {
     func scan(_ request: ScanRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
-        guard isTable(command[1]) else {
+        guard keyspace.isTable(command[1]) else {
             if id.traits.target == .fields, evaluation.takesHashes {
-                return try programs.take(command, id)
+                return try programs.execute(command, id)
             }
             return try inlineHashes.scan(request, command, id)
         }
@@ -42,7 +64,7 @@ struct HashExecutor: SessionComponent {
         throws(DatabaseError)
     {
         let (start, count) = (request.pairs.lowerBound, request.pairs.count / 2)
-        guard let first = tableRoute(command, key: command[start]) else {
+        guard let first = keyspace.tableRoute(command, key: command[start]) else {
             return try updateWithoutTable(command, id) {
                 request.positions.map {
                     FieldUpdate(
@@ -56,8 +78,8 @@ struct HashExecutor: SessionComponent {
             let key = command[start + 2 * part]
             sender.submit(
                 .put, request.needsExistence ? .wantsPrevious : [], ifAbsent ? .zero : nil,
-                part == 0 ? first : tableRoute(command, key: key)!, key,
-                command[start + 2 * part + 1], Destination(session.client, slot, UInt32(part)))
+                part == 0 ? first : keyspace.tableRoute(command, key: key)!, key,
+                command[start + 2 * part + 1], pipeline.destination(slot, UInt32(part)))
         }
     }
 
@@ -65,7 +87,7 @@ struct HashExecutor: SessionComponent {
         throws(DatabaseError)
     {
         let positions = request.positions
-        guard let first = tableRoute(command, key: command[positions.lowerBound]) else {
+        guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
             return try updateWithoutTable(command, id) {
                 positions.map { FieldUpdate(command[$0], ValueUpdate(.remove)) }
             }
@@ -74,15 +96,17 @@ struct HashExecutor: SessionComponent {
         for (part, position) in positions.enumerated() {
             let key = command[position]
             sender.submit(
-                .delete, .wantsPrevious, nil, part == 0 ? first : tableRoute(command, key: key)!,
-                key, .noBytes, Destination(session.client, slot, UInt32(part)))
+                .delete, .wantsPrevious, nil,
+                part == 0 ? first : keyspace.tableRoute(command, key: key)!,
+                key, .noBytes, pipeline.destination(slot, UInt32(part)))
         }
     }
 
     func update(_ request: UpdateRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
-        guard let first = tableRoute(command, key: command[request.arguments.lowerBound]) else {
+        guard let first = keyspace.tableRoute(command, key: command[request.arguments.lowerBound])
+        else {
             return try updateWithoutTable(command, id, if: request.condition) {
                 request.fields(of: command)
             }
@@ -97,13 +121,14 @@ struct HashExecutor: SessionComponent {
         func send(_ destination: Destination) {
             var field = request.field(Int(destination.part), of: command)
             field.update.options.formUnion(request.condition)
-            let route = destination.part == 0 ? first : tableRoute(command, key: field.name)!
+            let route =
+                destination.part == 0 ? first : keyspace.tableRoute(command, key: field.name)!
             sender.submit(field.update, route, field.name, destination)
         }
         if id.traits.returnsValues, request.keepsValues {
             collector.forEachDistinct(request.arguments, of: command, slot) { send($1) }
         } else {
-            for part in 0..<request.count { send(Destination(session.client, slot, UInt32(part))) }
+            for part in 0..<request.count { send(pipeline.destination(slot, UInt32(part))) }
         }
     }
 
@@ -113,51 +138,38 @@ struct HashExecutor: SessionComponent {
         _ command: ParsedCommand, _ id: CommandID, if condition: UpdateOptions = [],
         fields: () -> [FieldUpdate]
     ) throws(DatabaseError) {
-        if createsTable(command, id) { return try createTable(for: command) }
+        if evaluation.createsTable(command, id) { return try createTable(for: command) }
         if id.traits.createsHash, !router.hasPlainKeys {
             // A router that has just started, or has missed the upgrade, must not take a hash for a table.
-            guard session.isMapConfirmed else { return session.confirmMap(command) }
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try createTable(for: command)
         }
-        if evaluation.takesHashes { return try programs.take(command, id) }
+        if evaluation.takesHashes { return try programs.execute(command, id) }
         try inlineHashes.update(fields(), if: condition, command, id)
-    }
-
-    /// Whether a hash may become a table because of its name or size.
-    var hasImplicitTables: Bool {
-        session.database.hasTables && router.settings.createsImplicitTables
-    }
-
-    /// Whether the command creates a table if its key is unused. In a transaction it does not, since the table would
-    /// outlive a failed EXEC.
-    func createsTable(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        id.traits.createsHash && hasImplicitTables && !session.isHashFound
-            && !session.transaction.isPlanning && !command[1].contains(UInt8(ascii: ":"))
-            && Limits.isValidTableName(command[1])
     }
 
     /// Runs the command again once its table exists. An inline hash is converted, and a string is an error.
     func createTable(for command: ParsedCommand) throws(DatabaseError) {
         guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
-        if session.isKnownHash(command) { return session.awaitOwnTable(command) }
-        if !session.isMapConfirmed, !session.transaction.isPlanning,
-            keyRoute(command[1]) != nil
+        if tableWaiter.isKnownHash(command) { return tableWaiter.awaitOwnTable(command) }
+        if !pipeline.isMapConfirmed, !transaction.isPlanning,
+            keyspace.keyRoute(command[1]) != nil
         {
             return lookUpName(command)
         }
         router.statistics.unknownTables += 1
-        session.awaitOwnTable(command)
+        tableWaiter.awaitOwnTable(command)
     }
 
     /// Runs the command again once the type of its name is known. A transaction, which may have many such names, asks a
     /// controller instead of reading their records.
     func lookUpName(_ command: ParsedCommand) {
-        guard !session.transaction.isPlanning, let route = keyRoute(command[1])
-        else { return session.confirmMap(command) }
+        guard !transaction.isPlanning, let route = keyspace.keyRoute(command[1])
+        else { return tableWaiter.confirmMap(command) }
         router.statistics.unknownTables += 1
-        session.postpone(command, .waitingForTable)
+        pipeline.postpone(command, .waitingForTable)
         sender.look(
             at: command[1], route, .metadata,
-            Destination(session.client, session.openSlot(.nameLookup), 0))
+            pipeline.destination(pipeline.openSlot(.nameLookup), 0))
     }
 }

@@ -1,8 +1,3 @@
-// Operations on Redis keys.
-//
-// A key is a record of its database's table, and so is each table's claim on its name. The record therefore tells the
-// key's type, even if the map is stale.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -10,21 +5,50 @@ import SecurityCore
 import ShardCore
 import ValueCore
 
-struct KeyExecutor: SessionComponent {
-    let session: ClientSession
+/// Executes operations on Redis keys.
+///
+/// A key is a record of its database's table, and so is each table's claim on its name. The record therefore tells the
+/// key's type, even if the map is stale.
+final class KeyExecutor {
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let controllerRequests: ControllerRequests
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+    private let replay: CommandReplay
+    private let scans: ScanExecutor
+    private let multiKey: MultiKeyExecutor
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline, _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter,
+        _ sender: OperationSender, _ collector: ReplyCollector, _ replay: CommandReplay,
+        _ scans: ScanExecutor, _ multiKey: MultiKeyExecutor
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
+        (self.pipeline, self.controllerRequests) = (pipeline, controllerRequests)
+        (self.tableWaiter, self.sender, self.collector) = (tableWaiter, sender, collector)
+        (self.replay, self.scans, self.multiKey) = (replay, scans, multiKey)
+    }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let (positions, projection) = (request.positions, id.traits.projection!)
         let first = command[positions.lowerBound]
-        let route = keyRoute(first)
+        let route = keyspace.keyRoute(first)
         if let route, positions.count == 1 {
             return sender.look(at: first, route, projection, try collector.open(command, id))
         }
         // Without a table of names only tables exist, unless the map is stale.
         guard
-            route != nil || session.isMapConfirmed || positions.allSatisfy({ isTable(command[$0]) })
-        else { return session.confirmMap(command) }
+            route != nil || pipeline.isMapConfirmed
+                || positions.allSatisfy({ keyspace.isTable(command[$0]) })
+        else { return tableWaiter.confirmMap(command) }
         if try multiKey.execute(command, id) { return }
         let slot = try collector.open(command, id, parts: positions.count).slot
         collector.forEachDistinct(positions, of: command, slot) {
@@ -36,22 +60,24 @@ struct KeyExecutor: SessionComponent {
         throws(DatabaseError)
     {
         try command.checkSizes()
-        guard session.isMapConfirmed || keyRoute(.noBytes) != nil else {
-            return session.confirmMap(command)
+        guard pipeline.isMapConfirmed || keyspace.keyRoute(.noBytes) != nil else {
+            return tableWaiter.confirmMap(command)
         }
         try scans.scan(parse(command), table: nil, id)
     }
 
     func put(_ request: PutRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
-        guard keyRoute(command[1]) != nil else { return createNames(command) }
+        guard keyspace.keyRoute(command[1]) != nil else {
+            return tableWaiter.awaitKeyspace(command)
+        }
         let count = request.pairs.count / 2
-        if count > 1, request.positions.contains(where: { isTable(command[$0]) }) {
+        if count > 1, request.positions.contains(where: { keyspace.isTable(command[$0]) }) {
             // The table may have been dropped, even by an earlier command of this connection.
-            guard replies.ring.isEmpty || session.transaction.isPlanning else {
-                return session.postpone(command, .waitingForEarlier)
+            guard pipeline.replies.ring.isEmpty || transaction.isPlanning else {
+                return pipeline.postpone(command, .waitingForEarlier)
             }
-            guard session.isMapConfirmed else { return session.confirmMap(command) }
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             throw .keyIsTable
         }
         if try multiKey.execute(command, id) { return }
@@ -62,8 +88,10 @@ struct KeyExecutor: SessionComponent {
         throws(DatabaseError)
     {
         let key = command[request.arguments.lowerBound]
-        if request.skipsTables, isTable(key) { return try collector.replyMissing(command, id) }
-        guard let route = keyRoute(key) else { return createNames(command) }
+        if request.skipsTables, keyspace.isTable(key) {
+            return try collector.replyMissing(command, id)
+        }
+        guard let route = keyspace.keyRoute(key) else { return tableWaiter.awaitKeyspace(command) }
         sender.submit(
             RecordUpdate(.value(request.update)), route, key, try collector.open(command, id))
     }
@@ -77,41 +105,42 @@ struct KeyExecutor: SessionComponent {
         throws(DatabaseError)
     {
         let positions = request.positions
-        let tableCount = positions.count { isTable(command[$0]) }
+        let tableCount = positions.count { keyspace.isTable(command[$0]) }
         for position in positions where tableCount > 0 {
             let name = command[position]
-            guard let named = clientTable(named: name) else { continue }
+            guard let named = keyspace.clientTable(named: name) else { continue }
             // A user who could delete the hash can delete the table that it became.
-            if named.table.isConvertedHash, session.account?.rights.cover(.drop, on: name) == false
+            if named.table.isConvertedHash,
+                connection.account?.rights.cover(.drop, on: name) == false
             {
                 // Tables are dropped by name, and a stale map may not show that another table has it now.
-                guard session.isMapConfirmed || replay.slot != nil else {
-                    return session.confirmMap(command)
+                guard pipeline.isMapConfirmed || pipeline.replayedSlot != nil else {
+                    return tableWaiter.confirmMap(command)
                 }
                 continue
             }
-            guard session.checkPermissions(.drop, on: name) else { return }
+            guard pipeline.checkPermissions(.drop, on: name) else { return }
         }
-        let route = keyRoute(command[1])
-        guard route != nil || session.isMapConfirmed || tableCount == positions.count else {
-            return session.confirmMap(command)
+        let route = keyspace.keyRoute(command[1])
+        guard route != nil || pipeline.isMapConfirmed || tableCount == positions.count else {
+            return tableWaiter.confirmMap(command)
         }
         let mayBecomeTable =
-            session.database.hasTables
+            keyspace.database.hasTables
             && positions.contains { router.core.map.isAppearing(named: command[$0]) }
         // It was no table when the command was queued, and later commands may rely on its deletion.
-        if session.transaction.isPlanning, mayBecomeTable || tableCount > 0 {
-            return session.endTransaction(ClientSession.keepsTables)
+        if transaction.isPlanning, mayBecomeTable || tableCount > 0 {
+            return pipeline.abortTransaction(.dropInTransaction)
         }
         if tableCount > 0 {
-            guard replies.ring.isEmpty || replay.slot != nil else {
-                return session.postpone(command, .waitingForEarlier)
+            guard pipeline.replies.ring.isEmpty || pipeline.replayedSlot != nil else {
+                return pipeline.postpone(command, .waitingForEarlier)
             }
-            if let late = session.lateForControllers { throw late }
+            if let late = pipeline.controllerTimeoutError { throw late }
             replay.runAlone()
-        } else if positions.count == 1, !session.transaction.isPlanning, let route {
+        } else if positions.count == 1, !transaction.isPlanning, let route {
             // It may be replayed, and later commands must not overtake it.
-            if mayBecomeTable { session.waitForEarlier() }
+            if mayBecomeTable { pipeline.waitForEarlier() }
             return sender.submit(Self.removal, route, command[1], replay.open(command, id))
         } else if try multiKey.execute(command, id) {
             return
@@ -128,22 +157,22 @@ struct KeyExecutor: SessionComponent {
         var drops: Drops = []
         var dropped: Set<String> = []
         for (part, position) in positions.enumerated() {
-            let destination = Destination(session.client, slot, UInt32(part))
-            if !isTable(command[position]) {
+            let destination = pipeline.destination(slot, UInt32(part))
+            if !keyspace.isTable(command[position]) {
                 remove(command[position], destination)
             } else if dropped.insert(command.text(position)).inserted {
-                let wasHash = clientTable(named: command[position])!.table.isConvertedHash
+                let wasHash = keyspace.clientTable(named: command[position])!.table.isConvertedHash
                 drops.append((command.text(position), wasHash ? .write : .drop, destination))
             } else {
-                responses.receive(destination, .nothing)
+                pipeline.respond(destination, .nothing)
             }
         }
-        drop(drops, isReplayed: replay.slot != nil)
+        drop(drops, isReplayed: pipeline.replayedSlot != nil)
     }
 
     private func remove(_ key: UnsafeRawBufferPointer, _ destination: Destination) {
-        guard let route = keyRoute(key) else {
-            return responses.receive(destination, .nothing)
+        guard let route = keyspace.keyRoute(key) else {
+            return pipeline.respond(destination, .nothing)
         }
         sender.submit(Self.removal, route, key, destination)
     }
@@ -152,22 +181,22 @@ struct KeyExecutor: SessionComponent {
         guard let first = drops.first else { return }
         controllerRequests.send(
             .drop(name: first.name), needing: first.permission, for: first.destination
-        ) { $0.keys.didDropFirst(of: drops, $1, isReplayed: isReplayed) }
+        ) { [unowned self] in didDropFirst(of: drops, $0, isReplayed: isReplayed) }
     }
 
     private func didDropFirst(of drops: Drops, _ error: DatabaseError?, isReplayed: Bool) {
         let (name, _, destination) = drops.first!
         var finished = 1
         if let error, error.code != .tableNotFound {
-            let error = session.failure(ofRequest: error)
+            let error = pipeline.failure(ofRequest: error)
             // The others would time out too.
-            if session.lateForControllers != nil { finished = drops.count }
-            for drop in drops.prefix(finished) { responses.receive(drop.destination, error) }
+            if pipeline.controllerTimeoutError != nil { finished = drops.count }
+            for drop in drops.prefix(finished) { pipeline.respond(drop.destination, error) }
         } else if error == nil {
-            responses.receive(destination, .found(.noBytes))
+            pipeline.respond(destination, .found(.noBytes))
         } else if isReplayed {
             // Later commands may have run since, and reused the key.
-            responses.receive(destination, .nothing)
+            pipeline.respond(destination, .nothing)
         } else {
             // The map was stale, so the key may have a value by now.
             Bytes(name.utf8).withUnsafeBytes { remove($0, destination) }

@@ -1,6 +1,5 @@
-// Operations on one record, with sequencers and consistency levels. Arguments 1 to 3 are the table, the key and the value.
-
 import KVBase
+import QuorumCore
 import RESP
 import RedisCommands
 import ShardCore
@@ -16,12 +15,34 @@ enum RecordDetail: UInt32 {
     case runsAlone
 }
 
-struct RecordExecutor: SessionComponent {
-    let session: ClientSession
+/// Executes operations on one record, with sequencers and consistency levels. Arguments 1 to 3 are the table, the key
+/// and the value.
+final class RecordExecutor {
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let tableWaiter: TableWaiter
+    private let quorum: QuorumSender
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+    private let inlineHashes: InlineHashExecutor
+    private let hashes: HashExecutor
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ tableWaiter: TableWaiter, _ quorum: QuorumSender, _ sender: OperationSender,
+        _ collector: ReplyCollector, _ inlineHashes: InlineHashExecutor, _ hashes: HashExecutor
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.tableWaiter, self.quorum, self.sender) = (tableWaiter, quorum, sender)
+        (self.collector, self.inlineHashes, self.hashes) = (collector, inlineHashes, hashes)
+    }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
-        guard let route = tableRoute(command, key: command[2]) else {
+        guard let route = keyspace.tableRoute(command, key: command[2]) else {
             return try inlineHashes.get(request, command, id)
         }
         if request.isQuorum || request.stalenessMax != nil, quorum.mayMissWrites(route) {
@@ -32,13 +53,13 @@ struct RecordExecutor: SessionComponent {
         }
         let destination = try collector.open(command, id)
         if request.stalenessMax != nil {
-            replies[destination.slot].tally = RecordDetail.level.rawValue
+            pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue
         } else if quorum.keepsConflicts(route) {
-            replies[destination.slot].tally = RecordDetail.conflicts.rawValue
+            pipeline.replies[destination.slot].tally = RecordDetail.conflicts.rawValue
         }
         // A read from the leader or a quorum satisfies any bound, and transactions always go to the leader.
         guard let bound = request.stalenessMax, router.knowsRequestLevels,
-            !session.transaction.isPlanning, route.isLed
+            !transaction.isPlanning, route.isLed
         else {
             return sender.submit(
                 .get, request.isQuorum ? .quorumRead : [], nil, route, command[2], .noBytes,
@@ -52,20 +73,20 @@ struct RecordExecutor: SessionComponent {
     func put(_ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
-        guard session.database.hasTables else { throw .needsDatabaseZero }
+        guard keyspace.database.hasTables else { throw .needsDatabaseZero }
         var acks = options.acks
         if acks != nil, !router.knowsRequestLevels {
             guard acks != .all else { throw .needsFormatVersion4 }
             // That includes the leader.
             acks = .majority
         }
-        guard var route = tableRoute(command, key: command[2]) else {
+        guard var route = keyspace.tableRoute(command, key: command[2]) else {
             guard options.context == nil else {
-                if session.isMapConfirmed { throw .contextNotSupported }
-                return session.confirmMap(command)
+                if pipeline.isMapConfirmed { throw .contextNotSupported }
+                return tableWaiter.confirmMap(command)
             }
             // Before format version 6 a conversion changes the sequencer that the client has read.
-            if let expected = options.expected, expected != .zero, session.isKnownHash(command),
+            if let expected = options.expected, expected != .zero, tableWaiter.isKnownHash(command),
                 router.level < .hashConversion
             {
                 return try inlineHashes.changeRecord(
@@ -77,62 +98,80 @@ struct RecordExecutor: SessionComponent {
             guard options.expected == nil, acks == nil else {
                 throw id.definition.usageError ?? .syntax
             }
-            return try quorum.replace(context, with: command[3], route, command, id)
+            return try replace(context, with: command[3], route, command, id)
         }
         if let acks {
             guard route.isLed else { throw .needsLeader("ACKS") }
             route.acks = acks
         }
         let destination = try collector.open(command, id)
-        if acks != nil { replies[destination.slot].tally = RecordDetail.level.rawValue }
+        if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
         sender.submit(.put, [], options.expected, route, command[2], command[3], destination)
     }
 
     func delete(_ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
-        guard let route = tableRoute(command, key: command[2]) else {
+        guard let route = keyspace.tableRoute(command, key: command[2]) else {
             return try deleteWithoutTable(options, command, id)
         }
         if let context = options.context {
-            return try quorum.replace(context, with: nil, route, command, id)
+            return try replace(context, with: nil, route, command, id)
         }
         sender.submit(
             .delete, .wantsPrevious, options.expected, route, command[2], .noBytes,
             try collector.open(command, id))
     }
 
+    /// Replaces the conflicting values that a read has returned. A nil `value` deletes them.
+    private func replace(
+        _ context: ReadContext, with value: UnsafeRawBufferPointer?, _ route: ClusterMap.Route,
+        _ command: ParsedCommand, _ id: CommandID
+    ) throws(DatabaseError) {
+        guard quorum.keepsConflicts(route) else { throw .contextNotSupported }
+        guard !transaction.isPlanning else { throw .needsLeader("a transaction") }
+        guard let key = router.core.map.tables[route.table]?.partitioning.routedKey(command[2]),
+            context.isOf(key, in: route.table)
+        else {
+            throw DatabaseError(
+                .invalidRequest, "invalid CONTEXT argument: the context belongs to another key")
+        }
+        quorum.send(
+            .put(value.map { Bytes($0) }, context: context.marks), route, command[2],
+            try collector.open(command, id))
+    }
+
     private func deleteWithoutTable(
         _ options: RecordWriteOptions, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard session.database.hasTables else { throw .needsDatabaseZero }
-        let (expected, isPlanning) = (options.expected, session.transaction.isPlanning)
+        guard keyspace.database.hasTables else { throw .needsDatabaseZero }
+        let (expected, isPlanning) = (options.expected, transaction.isPlanning)
         if options.context != nil,
-            session.isKnownHash(command) || isPlanning && session.isMapConfirmed
+            tableWaiter.isKnownHash(command) || isPlanning && pipeline.isMapConfirmed
         {
             throw .contextNotSupported
         }
         // In a table, an earlier command of the transaction on another field leaves this condition intact.
         if isPlanning, let expected, expected != .zero, router.level >= .multiKeyOperations,
             Limits.isValidTableName(command[1]),
-            session.transaction.tryConversion(of: command.bytes(1))
+            transaction.tryConversion(of: command.bytes(1))
         {
-            return session.awaitGrowth(command)
+            return tableWaiter.awaitGrowth(command)
         }
         // A transaction cannot first look whether the name is an inline hash. For the format version, see `put`.
         let isInPlace =
             isPlanning
-            ? session.isMapConfirmed
-            : expected != nil && session.isHashFound && router.level < .hashConversion
-        if isInPlace, keyRoute(command[1]) != nil {
+            ? pipeline.isMapConfirmed
+            : expected != nil && pipeline.isHashFound && router.level < .hashConversion
+        if isInPlace, keyspace.keyRoute(command[1]) != nil {
             return try inlineHashes.changeRecord(.remove, if: expected, command, id)
         }
-        if session.isMapConfirmed {
+        if pipeline.isMapConfirmed {
             guard expected == nil else {
                 throw DatabaseError(.conditionFailed, "there is no such table")
             }
             try collector.replyMissing(command, id)
-        } else if session.isKnownHash(command) {
+        } else if tableWaiter.isKnownHash(command) {
             try hashes.createTable(for: command)
         } else {
             hashes.lookUpName(command)

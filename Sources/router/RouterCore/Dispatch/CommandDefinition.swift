@@ -5,13 +5,15 @@ import RESP
 import RedisCommands
 
 struct CommandDefinition: Sendable {
+    typealias Handler = @Sendable (ClientSession, ParsedCommand) -> Void
+
     enum Body {
         /// A `DataCommand`.
         case store(StoreOperation)
         /// Evaluated by the leader of its shard.
         case program(ProgramCommand)
         /// A command about the connection, the router or the cluster.
-        case session(@Sendable (ClientSession, ParsedCommand) -> Void)
+        case session(Handler)
     }
 
     /// What happens to the command between MULTI and EXEC.
@@ -58,7 +60,7 @@ struct CommandDefinition: Sendable {
         lastKeyPosition: Int? = nil, needsLoggedUpdates: Bool = false, isBarrier: Bool = false,
         isOpen: Bool = false, form: String = "", summary: String, afterMulti: AfterMulti = .queue,
         traits: CommandTraits = CommandTraits(),
-        run: @escaping @Sendable (ClientSession, ParsedCommand) -> Void
+        run: @escaping Handler
     ) {
         spec = CommandSpec(
             name: name, arity: arity, group: group, access: access, keyPosition: keyPosition,

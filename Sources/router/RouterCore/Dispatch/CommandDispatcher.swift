@@ -1,73 +1,134 @@
-// Looks a command up, checks it, and hands its operation to an executor.
-
 import KVBase
 import RESP
 import RedisCommands
 import SecurityCore
 import ShardCore
 
-struct CommandDispatcher: SessionComponent {
-    let session: ClientSession
+/// Looks a command up, checks it, and hands its operation to an executor.
+final class CommandDispatcher {
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
+    private let tableWaiter: TableWaiter
+    private let replay: CommandReplay
+    private let multiKey: MultiKeyExecutor
+    private let keys: KeyExecutor
+    private let pubSub: PubSubExecutor
+    private let evaluator: TransactionEvaluator
+    private let programs: ProgramExecutor
+    private let hashes: HashExecutor
+    private let records: RecordExecutor
+    private let databases: DatabaseCommands
+    private let exchange: ExchangeExecutor
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline, _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter,
+        _ replay: CommandReplay, _ multiKey: MultiKeyExecutor, _ keys: KeyExecutor,
+        _ pubSub: PubSubExecutor, _ evaluator: TransactionEvaluator, _ programs: ProgramExecutor,
+        _ hashes: HashExecutor, _ records: RecordExecutor, _ databases: DatabaseCommands,
+        _ exchange: ExchangeExecutor
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
+        (self.pipeline, self.evaluation, self.tableWaiter) = (pipeline, evaluation, tableWaiter)
+        (self.replay, self.multiKey, self.keys, self.pubSub) = (replay, multiKey, keys, pubSub)
+        (self.evaluator, self.programs, self.hashes) = (evaluator, programs, hashes)
+        (self.records, self.databases, self.exchange) = (records, databases, exchange)
+    }
 
     /// Whether the command could overtake an earlier one that may be sent again.
     func mustWait(_ command: ParsedCommand) -> Bool {
-        replay.blocks(command) || multiKey.blocks(command) || programs.blocks(command)
-    }
-
-    func execute(_ command: ParsedCommand) {
-        if isQueueing { return session.queue(command) }
-        if let id = resolve(command) { run(command, id) }
+        replay.blocks(command) || multiKey.blocks(command)
+            || programs.blocks(command) { isEvaluated(command, $0) }
     }
 
     /// Checks the name, the arity and the permissions. Nil after an error reply.
     func resolve(_ command: ParsedCommand) -> CommandID? {
         let id = CommandTable.find(command)
-        recorder.begin(id)
+        pipeline.recorder.begin(id)
         guard let id else {
             refuseUnknown(command)
             return nil
         }
         guard id.definition.spec.accepts(command.count) else {
-            session.reply(arityError(command, id))
+            pipeline.reply(arityError(command, id))
             return nil
         }
         if pubSub.isRestricted, !pubSub.admits(id) { return nil }
         if id.definition.spec.isOpen { return id }
-        guard session.isFree || session.account != nil else {
-            session.refuseStranger()
+        guard connection.isFree || connection.account != nil else {
+            pipeline.refuseUnauthenticated()
             return nil
         }
-        session.authentication.noteRequest()
-        return session.checkPermissions(command, id) ? id : nil
+        connection.authentication.recordRequest()
+        return pipeline.checkPermissions(command, id) ? id : nil
     }
 
-    func run(_ command: ParsedCommand, _ id: CommandID) {
-        recorder.admit()
-        session.profile.tableProbe.observe(id)
+    /// Runs a command that `resolve` has accepted. `runLocally` gets the handler of a command that the router answers.
+    func run(
+        _ command: ParsedCommand, _ id: CommandID, runLocally: (CommandDefinition.Handler) -> Void
+    ) {
+        pipeline.recorder.admit()
+        connection.profile.tableProbe.observe(id)
         guard !id.definition.spec.needsLoggedUpdates || router.hasPlainKeys else {
-            return refuseLevel(command)
+            return tableWaiter.refuseLevel(command)
         }
-        let isEvaluated = evaluation.takes(command, id)
-        if !isEvaluated, isBarrier(command, id) {
-            guard !session.transaction.isPlanning else {
-                return replay.runAfterTransaction(command, id)
-            }
-            if !replies.ring.isEmpty, replay.slot == nil {
-                return session.postpone(command, .waitingForEarlier)
+        let isEvaluated = isEvaluated(command, id)
+        if !isEvaluated, keyspace.isBarrier(command, id) {
+            guard !transaction.isPlanning else { return replay.runAfterTransaction(command, id) }
+            if !pipeline.replies.ring.isEmpty, pipeline.replayedSlot == nil {
+                return pipeline.postpone(command, .waitingForEarlier)
             }
         }
-        guard session.database.hasTables || databases.admitsKeys(of: command, id) else { return }
+        guard keyspace.database.hasTables || databases.admitsKeys(of: command, id) else { return }
         guard let id = variant(of: id, command) else { return }
         do throws(DatabaseError) {
             if id.traits.usesRecords, namesReservedKey(command, id) { throw .reservedKey }
             switch id.definition.body {
-            case .session(let run) where !isEvaluated: run(session, command)
+            case .session(let handler) where !isEvaluated: runLocally(handler)
             case .store(let operation) where !isEvaluated: try perform(operation, command, id)
-            default: try programs.take(command, id)
+            default: try programs.execute(command, id)
             }
         } catch {
-            session.reply(error)
+            pipeline.reply(error)
         }
+    }
+
+    /// False for a hash of database 0 unless it joins a program, so that `HashExecutor` looks for its table only once.
+    @inline(__always)
+    private func isEvaluated(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        if evaluation.isRequired(id) { return true }
+        guard
+            !programs.isEmpty || transaction.isPlanning || pipeline.deferred.needsEvaluation
+        else { return false }
+        return joins(command, id)
+    }
+
+    private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        if transaction.isPlanning {
+            guard let need = evaluator.need else { return false }
+            if need != .required, id.traits.usesRecords, evaluation.isPlanned(command, id) {
+                return false
+            }
+            guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
+            return evaluation.hasPages && (keyspace.database.hasTables || !id.spec.isWrite)
+        }
+        guard case .store = id.definition.body, pipeline.replayedSlot == nil,
+            command.count == 1 || !keyspace.isTable(command[1])
+        else { return false }
+        if pipeline.deferred.needsEvaluation { return true }
+        if id.traits.target == .fields {
+            return evaluation.hasPages && !evaluation.createsTable(command, id)
+        }
+        if id.traits.target == .records {
+            return keyspace.database.hasTables && programs.endsWithRecords(of: command[1])
+        }
+        // Commands on several keys have higher limits than a program.
+        return id.isAdaptable && id.hasOneKey(command)
     }
 
     /// The leader checks the keys of the commands that it evaluates.
@@ -76,12 +137,6 @@ struct CommandDispatcher: SessionComponent {
             let positions = id.definition.spec.keyPositions(in: command.count)
         else { return false }
         return positions.contains { ReservedKey.isReserved(command[$0]) }
-    }
-
-    /// A scan of an inline hash is a single operation, and need not run alone.
-    func isBarrier(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        id.definition.spec.isBarrier
-            && !(id.traits.scansHash && router.hasPlainKeys && !isTable(command[1]))
     }
 
     /// Executors throw only before they open a slot.
@@ -131,41 +186,32 @@ struct CommandDispatcher: SessionComponent {
             let more = variant.spec.rights(onName: 0).subtracting(
                 id.definition.spec.rights(onName: 0))
             return more.isEmpty
-                || session.checkPermissions(more, on: command[id.definition.spec.keyPosition])
+                || pipeline.checkPermissions(more, on: command[id.definition.spec.keyPosition])
                 ? variant : nil
         }
         return id
     }
 
-    private var isQueueing: Bool { session.transaction.isOpen && !session.transaction.isPlanning }
-
     // MARK: Errors
 
     /// As in earlier releases, a usage text is shown only outside MULTI, to users who may read and write the table.
     private func arityError(_ command: ParsedCommand, _ id: CommandID) -> DatabaseError {
-        guard let error = id.definition.usageError, !isQueueing,
-            session.isFree
+        guard let error = id.definition.usageError, !transaction.isQueueing,
+            connection.isFree
                 || command.count > 1
-                    && session.account?.rights.cover([.read, .write], on: command[1]) == true
+                    && connection.account?.rights.cover([.read, .write], on: command[1]) == true
         else { return .wrongArity(id.definition.spec.name) }
         return error
-    }
-
-    func refuseLevel(_ command: ParsedCommand) {
-        guard router.knowsLevel || session.isMapConfirmed else {
-            return session.confirmMap(command)
-        }
-        session.reply(.needsFormatVersion2)
     }
 
     private func refuseUnknown(_ command: ParsedCommand) {
         // A web page or a webhook can send HTTP to this port, and each line of its body would run as a command.
         if command.argument(0, is: "POST") || command.argument(0, is: "HOST:") {
-            router.host.log(.httpRequest(session.address))
-            return session.disconnect()
+            router.host.log(.httpRequest(connection.address))
+            return pipeline.disconnect()
         }
         let name = String(command.text(0).prefix(64))
-        session.reply(
+        pipeline.reply(
             DatabaseError(
                 .invalidRequest, "unknown command '\(name)'; \(MissingCommand.advice(for: name))"))
     }

@@ -37,24 +37,39 @@ extension DatabaseError {
         "invalid table name: 1 to \(Limits.tableNameBytesMax) printable ASCII characters "
             + "without space, not starting with _")
 
+    static func refusedInTransaction(_ spec: CommandSpec) -> DatabaseError {
+        DatabaseError(
+            .refused,
+            "\(spec.name.uppercased()) is not allowed within a transaction: send it before"
+                + " MULTI or after EXEC")
+    }
+
+    static let keyspaceMissing = DatabaseError(
+        .unavailable,
+        "string keys are not available yet: their internal table is not in the cluster map; nothing was applied"
+    )
+
+    static let dropInTransaction = DatabaseError(
+        .refused,
+        "a table cannot be dropped within a transaction: send DEL before MULTI or after EXEC")
+
+    static let transactionTooLarge = DatabaseError(
+        .tooLarge,
+        "transaction too large: a transaction has at most \(Limits.atomicOperationsMax)"
+            + " requests and \(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI"
+            + " (redis-py: pipeline(transaction=False))")
+
+    static let cannotWatchTable = DatabaseError(
+        .wrongKind,
+        "WATCH supports only plain keys; for compare-and-set on a table record use"
+            + " KV.PUT table key value IF sequencer")
+
+    static let keepsChanging = DatabaseError(
+        .unavailable,
+        "the keys or tables of the command keep changing concurrently; nothing was applied")
+
     static func needsLeader(_ feature: String) -> DatabaseError {
         DatabaseError(
             .refused, "\(feature) is not supported on a quorum table (CONSISTENCY QUORUM)")
-    }
-}
-
-extension ClientSession {
-    func refuseArity(_ name: String) { reply(.wrongArity(name)) }
-
-    func refuseSyntax() { reply(.syntax) }
-
-    /// Nil after an error reply.
-    func readPattern(_ bytes: Bytes) -> GlobPattern? {
-        do throws(DatabaseError) {
-            return try GlobPattern(validating: bytes)
-        } catch {
-            reply(error)
-            return nil
-        }
     }
 }

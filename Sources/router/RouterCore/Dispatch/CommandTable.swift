@@ -105,11 +105,11 @@ enum CommandTable {
         [
             CommandDefinition(
                 name: name, arity: -2, group: group, access: .nothing, summary: summary
-            ) { $0.refuseSubcommand($1) },
+            ) { $0.pipeline.refuseSubcommand($1) },
             CommandDefinition(
                 name: "\(name)|help", arity: 2, group: group, access: .nothing,
                 summary: "show this help"
-            ) { $0.listSubcommands($1) },
+            ) { $0.helpCommands.listSubcommands($1) },
         ]
     }
 

@@ -92,7 +92,7 @@ struct HashGrowth {
 extension Router {
     /// An update has left an inline hash large, or made it so: it becomes a table if it stays
     /// large. Nobody waits for that.
-    func noteLarge(_ name: Bytes, isNew: Bool) {
+    func recordLargeHash(_ name: Bytes, isNew: Bool) {
         // One that is a table by now had answered before.
         let canGrow = name.withUnsafeBytes {
             Limits.isValidTableName($0) && core.map.clientTable(named: $0) == nil

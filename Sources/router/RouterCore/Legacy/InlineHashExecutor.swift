@@ -1,8 +1,3 @@
-// Operations on a hash that is not a table in the map, where `EvaluationPolicy` does not leave them to the leader.
-//
-// Such a hash is packed into the record of its key, so a command is one operation, however many fields it names. If the
-// hash has become a table, `CommandReplay` runs the command again.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -10,7 +5,13 @@ import ShardCore
 import ValueCore
 import WireProtocol
 
-struct InlineHashExecutor: SessionComponent {
+/// Executes commands on a hash that is packed into the record of its key, as one operation that each replica evaluates.
+/// If the hash has become a table, `CommandReplay` runs the command again.
+///
+/// Below format version 6 this is the only path for hashes that are not tables. Later it still serves database 0 under
+/// `hashes.convert` or with a split `_keys`, transactions that are planned instead of evaluated, and the first read of
+/// a `KV.` command. It also writes the reply to a DEL of one key. `EvaluationPolicy` decides.
+final class InlineHashExecutor {
     /// The bytes of commands that one client may have in flight. Those of several clients, plus what `HashGrowth` admits,
     /// must fit into a record.
     private static let burstBytesMax = 128 << 10
@@ -20,7 +21,26 @@ struct InlineHashExecutor: SessionComponent {
         "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
             + " fewer fields at once")
 
-    let session: ClientSession
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+    private let replay: CommandReplay
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
+        _ collector: ReplyCollector, _ replay: CommandReplay
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
+        (self.collector, self.replay) = (collector, replay)
+    }
 
     // MARK: Reads
 
@@ -43,22 +63,24 @@ struct InlineHashExecutor: SessionComponent {
     private func read(
         _ positions: Range<Int>?, isQuorum: Bool, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard let route = keyRoute(command[1]) else {
-            guard session.isMapConfirmed else { return session.confirmMap(command) }
+        guard let route = keyspace.keyRoute(command[1]) else {
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             let read = try Read(command, id)
-            return session.reply { write(read, command, id, InlineFields(), .zero, &$0) }
+            return pipeline.reply { write(read, command, id, InlineFields(), .zero, &$0) }
         }
         if id.traits.target != .records { try checkLength(command) }
         // It starts over if the hash has pages, so it runs alone.
         let runsAlone = id.traits.target == .records && evaluation.takesHashes
         if runsAlone {
-            guard replies.ring.isEmpty else { return session.postpone(command, .waitingForEarlier) }
-            session.postpone(command, .working)
+            guard pipeline.replies.ring.isEmpty else {
+                return pipeline.postpone(command, .waitingForEarlier)
+            }
+            pipeline.postpone(command, .working)
         }
         let destination = replay.open(command, id)
-        if runsAlone { replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
+        if runsAlone { pipeline.replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
         var flags: OperationFlags = isQuorum ? .quorumRead : []
-        if session.transaction.isPlanning, router.level >= .multiKeyOperations {
+        if transaction.isPlanning, router.level >= .multiKeyOperations {
             flags.insert(.abortsOnError)
         }
         var names = ByteWriter()
@@ -75,33 +97,31 @@ struct InlineHashExecutor: SessionComponent {
         _ id: CommandID
     ) throws(DatabaseError) {
         let (name, createsHash) = (command[1], id.traits.createsHash)
-        guard let route = keyRoute(name) else {
-            if createsHash { return createNames(command) }
-            guard session.isMapConfirmed else { return session.confirmMap(command) }
+        guard let route = keyspace.keyRoute(name) else {
+            if createsHash { return tableWaiter.awaitKeyspace(command) }
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields.count)
         }
         let canBeTable = createsHash && evaluation.convertsToFit && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
         let byteCount = command.byteCount - name.count + 8 * fields.count
-        let before = canBeTable ? session.transaction.updateBytes(of: name) : 0
+        let before = canBeTable ? transaction.updateBytes(of: name) : 0
         guard before + byteCount <= Limits.valueBytesMax else {
             if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
-                return session.awaitOwnTable(command)
+                return tableWaiter.awaitOwnTable(command)
             }
-            guard let failure = session.transaction.evaluationFailure else {
-                throw Self.commandTooLong
-            }
+            guard let failure = transaction.evaluationFailure else { throw Self.commandTooLong }
             // The leader would have taken the command, so the rest must not commit without it.
-            return session.endTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
+            return pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
         }
         if createsHash {
-            if !session.transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
-                return session.postpone(command, .waitingForEarlier)
+            if !transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
+                return pipeline.postpone(command, .waitingForEarlier)
             }
-            if evaluation.convertsByGrowth, !session.isHashFound,
+            if evaluation.convertsByGrowth, !pipeline.isHashFound,
                 !router.growth.admits(command.byteCount, to: name, now: router.now)
             {
-                return session.awaitGrowth(command)
+                return tableWaiter.awaitGrowth(command)
             }
         }
         sender.submit(
@@ -113,13 +133,11 @@ struct InlineHashExecutor: SessionComponent {
         _ change: ValueUpdate.Change, if expected: Sequencer?, acks: WriteAcks? = nil,
         _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
-        guard var route = keyRoute(command[1]) else {
-            throw ClientSession.lacksTableOfNames
-        }
+        guard var route = keyspace.keyRoute(command[1]) else { throw .keyspaceMissing }
         try checkLength(command)
         let destination = replay.open(command, id)
         if acks == .all { route.acks = .all }
-        if acks != nil { replies[destination.slot].tally = RecordDetail.level.rawValue }
+        if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
         let presence: UpdateOptions = expected.map { $0 == .zero ? .ifAbsent : .ifPresent } ?? []
         sender.submit(
             RecordUpdate(.fields([FieldUpdate(command[2], ValueUpdate(change, nil, presence))])),
@@ -139,15 +157,15 @@ struct InlineHashExecutor: SessionComponent {
         if let table = isRead ? answer.claimant : error?.table {
             return replay.schedule(slot, on: table)
         }
-        if replies[slot].tally == RecordDetail.runsAlone.rawValue,
+        if pipeline.replies[slot].tally == RecordDetail.runsAlone.rawValue,
             (try? answer.storedValue())?.kind == .pagedHash
         {
-            return programs.takeOver()
+            return pipeline.restartAsProgram()
         }
         do throws(DatabaseError) {
             if let error { throw error }
             // A write has been applied, so its reply is sent in any case.
-            if isRead || id.traits.returnsValues, !session.admitsValue(of: answer.payload.count),
+            if isRead || id.traits.returnsValues, !pipeline.admitsValue(of: answer.payload.count),
                 isRead
             {
                 throw .outputBufferFull
@@ -175,7 +193,9 @@ struct InlineHashExecutor: SessionComponent {
             throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
         }
         if hash.isLarge, target != .records, evaluation.convertsByGrowth {
-            try replay.withCommand(of: slot) { router.noteLarge($0.bytes(1), isNew: !hash.existed) }
+            try replay.withCommand(of: slot) {
+                router.recordLargeHash($0.bytes(1), isNew: !hash.existed)
+            }
         }
         var format = id.definition.reply
         if case .parameterized = format {
@@ -183,7 +203,8 @@ struct InlineHashExecutor: SessionComponent {
                 format = try format.bound(to: command)
             }
         }
-        let reportsLevel = target == .records && replies[slot].tally == RecordDetail.level.rawValue
+        let reportsLevel =
+            target == .records && pipeline.replies[slot].tally == RecordDetail.level.rawValue
         end(slot, id) { writer in
             format.write(count: target == .keys ? 1 : fields.count, into: &writer) { index in
                 guard target != .keys else { return StoreResult(hash, value: nil) }
@@ -212,7 +233,7 @@ struct InlineHashExecutor: SessionComponent {
             guard case .sample(let count, let hasValues) = request.selection, count < 0,
                 !fields.all.isEmpty
             else { return }
-            // The expected size. `ScanExecutor.sample` checks the actual one.
+            // The expected size. `sample` checks the actual one.
             elements = -count
             let total = fields.all.reduce(0) {
                 $0 + $1.name.count + (hasValues ? $1.value.content.count : 0)
@@ -221,7 +242,7 @@ struct InlineHashExecutor: SessionComponent {
         }
         guard byteCount <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
         // An element has at least 6 bytes of framing.
-        guard session.admitsValue(of: byteCount + 6 * elements) else { throw .outputBufferFull }
+        guard pipeline.admitsValue(of: byteCount + 6 * elements) else { throw .outputBufferFull }
     }
 
     private func write(
@@ -242,19 +263,30 @@ struct InlineHashExecutor: SessionComponent {
         case .scan(let request):
             request.writeReply(fields: fields.all, sequencer: sequencer, into: &writer) {
                 (count) throws(DatabaseError) in
-                try scans.sample(count, of: fields.all.map(ListedRecord.init))
+                try sample(count, of: fields.all.map(ListedRecord.init))
             }
         }
+    }
+
+    /// Draws from the fields of an inline hash.
+    private func sample(_ count: Int, of fields: [ListedRecord]) throws(DatabaseError)
+        -> [ListedRecord]
+    {
+        var sample = RecordSample(
+            count, of: [], nil, hasValues: true, limit: ReplyLimits.recordsMax, &router.generator)
+        let chosen = sample.receive(fields, &router.generator)!
+        guard chosen.byteCount <= ReplyLimits.bytesMax else { throw ScanExecutor.sampleTooLarge }
+        return chosen
     }
 
     private func end(
         _ slot: UInt32, _ id: CommandID, _ error: DatabaseError? = nil,
         _ body: (inout RESPWriter) -> Void
     ) {
-        session.count(id.traits.operationClass, error?.code, slot: slot)
-        session.finish(slot, body)
+        pipeline.count(id.traits.operationClass, error?.code, slot: slot)
+        pipeline.finish(slot, body)
         // The replay of a later command may have waited for this one.
-        if replay.isPending { session.markResumable() }
+        if replay.isPending { pipeline.markResumable() }
     }
 }
 

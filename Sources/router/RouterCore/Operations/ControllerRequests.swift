@@ -1,35 +1,37 @@
-// Sends the requests of commands that a controller carries out: creating and dropping tables, and flushing.
-
 import KVBase
 import SecurityCore
 import ShardCore
 
+/// Sends the requests of commands that a controller carries out: creating and dropping tables, and flushing.
+///
 /// Such a request waits while no controller is active. It is withdrawn then if its user loses the permission, and one that
 /// deletes data also if the client's input ends: it would delete what was written after the client gave up.
-struct ControllerRequests: SessionComponent {
-    struct State {
-        /// That of the last command that sent a request. Such commands run alone.
-        fileprivate var slot: UInt32?
-        /// A flush waits for a controller to confirm which databases exist.
-        fileprivate var isConfirmingFlush = false
-    }
+final class ControllerRequests {
+    private let router: Router
+    private let connection: Connection
+    private let pipeline: Pipeline
 
-    let session: ClientSession
+    /// The slot of the last command that sent a request. Such commands run alone.
+    private var slot: UInt32?
+    /// A flush waits for a controller to confirm which databases exist.
+    private var isConfirmingFlush = false
+
+    init(_ connection: Connection, _ pipeline: Pipeline) {
+        router = pipeline.router
+        (self.connection, self.pipeline) = (connection, pipeline)
+    }
 
     /// Includes the pauses between the requests of one command.
-    var isWaiting: Bool {
-        let state = session.controllerRequestState
-        return state.isConfirmingFlush || state.slot.map(replies.ring.isOpen) ?? false
-    }
+    var isWaiting: Bool { isConfirmingFlush || slot.map(pipeline.replies.ring.isOpen) ?? false }
 
     /// Confirms the cluster map for a command that deletes data afterwards.
     func confirmMapForFlush(_ completion: @escaping (DatabaseError?) -> Void) {
-        session.controllerRequestState.isConfirmingFlush = true
-        let objection: () -> DatabaseError? = { [weak session] in
-            session?.hasInputEnded == false ? nil : .inputEnded
+        isConfirmingFlush = true
+        let objection: () -> DatabaseError? = { [weak self] in
+            self?.pipeline.hasInputEnded == false ? nil : .inputEnded
         }
-        router.host.request(.confirmMap, for: nil, unless: objection) { [weak session] error in
-            session?.controllerRequestState.isConfirmingFlush = false
+        router.host.request(.confirmMap, for: nil, unless: objection) { [weak self] error in
+            self?.isConfirmingFlush = false
             completion(error)
         }
     }
@@ -38,30 +40,30 @@ struct ControllerRequests: SessionComponent {
     /// is gone by then.
     func send(
         _ request: TableRequest, needing wanted: TablePermissions, for destination: Destination,
-        _ completion: @escaping (ClientSession, DatabaseError?) -> Void
+        _ completion: @escaping (DatabaseError?) -> Void
     ) {
-        session.controllerRequestState.slot = destination.slot
-        let complete: (DatabaseError?) -> Void = { [weak session] error in
-            guard let session, session.isWaiting(for: destination) else { return }
-            completion(session, error)
+        slot = destination.slot
+        let complete: (DatabaseError?) -> Void = { [weak self] error in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
+            completion(error)
         }
         guard permits(request, wanted) else {
             return router.host.schedule(after: .zero) { complete(.permissionWithdrawn) }
         }
-        let objection: () -> DatabaseError? = { [weak session] in
-            guard let session, session.isWaiting(for: destination),
-                !(session.hasInputEnded && request.deletesData)
+        let objection: () -> DatabaseError? = { [weak self] in
+            guard let self, pipeline.isWaiting(for: destination),
+                !(pipeline.hasInputEnded && request.deletesData)
             else { return .inputEnded }
-            return session.controllerRequests.permits(request, wanted) ? nil : .permissionWithdrawn
+            return permits(request, wanted) ? nil : .permissionWithdrawn
         }
-        router.host.request(request, for: session.origin, unless: objection, complete)
+        router.host.request(request, for: connection.origin, unless: objection, complete)
     }
 
     private func permits(_ request: TableRequest, _ wanted: TablePermissions) -> Bool {
         switch request {
         case .create(let name, _, _, _, _, _, _, _), .drop(let name), .grow(let name):
-            Bytes(name.utf8).withUnsafeBytes { session.denial(of: wanted, on: $0) == nil }
-        case .flush, .confirmMap, .number: session.hasEverywhere(wanted)
+            Bytes(name.utf8).withUnsafeBytes { connection.denial(of: wanted, on: $0) == nil }
+        case .flush, .confirmMap, .number: connection.hasEverywhere(wanted)
         }
     }
 }

@@ -1,51 +1,56 @@
-// Operations whose table was dropped while they were in flight.
-//
-// The router may learn of the drop long after the name was reused. So a record is reported missing only if the name is
-// still free. One lookup serves all operations on the table, since they began before it.
-
 import KVBase
 import RedisCommands
 import ShardCore
 
-struct DroppedTables: SessionComponent {
-    struct State {
-        /// Operations that wait to learn whether the table's name is free. The first receives the lookup.
-        fileprivate var waiting: [TableID: [Destination]] = [:]
-    }
-
+/// Answers operations whose table was dropped while they were in flight.
+///
+/// The router may learn of the drop long after the name was reused. So a record is reported missing only if the name is
+/// still free. One lookup serves all operations on the table, since they began before it.
+final class DroppedTables {
     /// A retried write recreates the table, and a retried read finds what has the name now.
     static let tryAgain = DatabaseError(
         .overloaded, "the table was dropped; nothing applied")
 
-    let session: ClientSession
+    private let router: Router
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let sender: OperationSender
 
-    var isEmpty: Bool { session.droppedTablesState.waiting.isEmpty }
+    /// Operations that wait to learn whether the table's name is free. The first receives the lookup.
+    @exclusivity(unchecked) private var waiting: [TableID: [Destination]] = [:]
+    /// Takes the place of an empty response if the operation belongs to the running scan.
+    @exclusivity(unchecked) private var continueScan: (() -> Void)?
+
+    init(_ keyspace: Keyspace, _ pipeline: Pipeline, _ sender: OperationSender) {
+        router = pipeline.router
+        (self.keyspace, self.pipeline, self.sender) = (keyspace, pipeline, sender)
+    }
+
+    var isEmpty: Bool { waiting.isEmpty }
 
     func tableWasDropped(_ destination: Destination) {
         if let table = table(lookedUpBy: destination) { return resolve(table, isUnused: false) }
-        let traits = commandID(destination.slot).traits
+        let traits = pipeline.commandID(destination.slot).traits
         guard traits.operationClass == .get || traits.isDelete && traits.target == .fields else {
-            return responses.receive(destination, Self.tryAgain)
+            return pipeline.respond(destination, Self.tryAgain)
         }
         reportMissingIfNameIsFree(destination)
     }
 
     /// Precondition: the table of the slot's last operation has left the map.
-    func reportMissingIfNameIsFree(_ destination: Destination) {
-        let slot = replies[destination.slot]
-        guard session.droppedTablesState.waiting[slot.table] == nil else {
-            return session.droppedTablesState.waiting[slot.table]!.append(destination)
-        }
+    func reportMissingIfNameIsFree(_ destination: Destination, continuingScan: (() -> Void)? = nil)
+    {
+        if let continuingScan { continueScan = continuingScan }
+        let slot = pipeline.replies[destination.slot]
+        guard waiting[slot.table] == nil else { return waiting[slot.table]!.append(destination) }
         guard let name = router.core.formerName(of: slot.table) else {
-            return responses.receive(destination, Self.tryAgain)
+            return pipeline.respond(destination, Self.tryAgain)
         }
-        session.droppedTablesState.waiting[slot.table] = [destination]
-        router.ask(about: slot.table) { [weak session] error in
-            guard let session, session.isWaiting(for: destination) else { return }
-            guard error == nil else {
-                return session.droppedTables.resolve(slot.table, isUnused: false)
-            }
-            name.withUnsafeBytes { session.droppedTables.lookUp($0, slot, destination) }
+        waiting[slot.table] = [destination]
+        router.ask(about: slot.table) { [weak self] error in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
+            guard error == nil else { return resolve(slot.table, isUnused: false) }
+            name.withUnsafeBytes { lookUp($0, slot, destination) }
         }
     }
 
@@ -55,13 +60,13 @@ struct DroppedTables: SessionComponent {
         guard router.core.map.table(named: name) == nil else {
             return resolve(slot.table, isUnused: false)
         }
-        guard let route = keyRoute(name) else {
+        guard let route = keyspace.keyRoute(name) else {
             return resolve(slot.table, isUnused: true)
         }
         sender.look(at: name, route, .metadata, destination)
         // Other parts of the command may still have to find their table through the slot.
-        if session.isWaiting(for: destination) {
-            replies.recordDestination(slot.table, slot.shard, in: destination.slot)
+        if pipeline.isWaiting(for: destination) {
+            pipeline.replies.recordDestination(slot.table, slot.shard, in: destination.slot)
         }
     }
 
@@ -75,26 +80,27 @@ struct DroppedTables: SessionComponent {
 
     /// Later commands have run meanwhile, and an earlier one must not see their effects.
     private func mayHaveFreedName(after slot: UInt32) -> Bool {
-        let names = router.core.map.table(of: session.database)
-        return (Int(slot &- replies.ring.head) + 1..<replies.ring.count).contains { offset in
-            let later = replies.ring.head &+ UInt32(offset)
-            return replies[later].table == names?.table.id
-                && commandID(later).traits.operationClass != .get
+        let names = router.core.map.table(of: keyspace.database)
+        return (Int(slot &- pipeline.replies.ring.head) + 1..<pipeline.replies.ring.count).contains
+        { offset in
+            let later = pipeline.replies.ring.head &+ UInt32(offset)
+            return pipeline.replies[later].table == names?.table.id
+                && pipeline.commandID(later).traits.operationClass != .get
         }
     }
 
     private func table(lookedUpBy destination: Destination) -> TableID? {
-        session.droppedTablesState.waiting.first { $0.value[0] == destination }?.key
+        waiting.first { $0.value[0] == destination }?.key
     }
 
     private func resolve(_ table: TableID, isUnused: Bool) {
-        for destination in session.droppedTablesState.waiting.removeValue(forKey: table) ?? [] {
+        for destination in waiting.removeValue(forKey: table) ?? [] {
             if !isUnused {
-                responses.receive(destination, Self.tryAgain)
-            } else if destination.slot == scans.slot {
-                scans.advance()
+                pipeline.respond(destination, Self.tryAgain)
+            } else if destination.slot == pipeline.scanSlot {
+                continueScan?()
             } else {
-                responses.receive(destination, .nothing)
+                pipeline.respond(destination, .nothing)
             }
         }
     }

@@ -1,15 +1,28 @@
-// Sends an operation to its group, or adds it to the transaction that is being planned.
-
 import KVBase
 import RedisCommands
 import ShardCore
 import ValueCore
 
-struct OperationSender: SessionComponent {
+/// Sends an operation to its group, or adds it to the transaction that is being planned.
+final class OperationSender {
     /// An encoded empty list.
     private static let noFields = Bytes(repeating: 0, count: 4)
 
-    let session: ClientSession
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let quorum: QuorumSender
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ quorum: QuorumSender
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.usage, self.quorum) = (usage, quorum)
+    }
 
     func submit(
         _ code: OperationCode, _ flags: OperationFlags, _ expected: Sequencer?,
@@ -18,14 +31,14 @@ struct OperationSender: SessionComponent {
     ) {
         // A longer key would make the node close the connection, which all clients share.
         guard key.count <= Limits.keyBytesMax else {
-            return responses.receive(
+            return pipeline.respond(
                 destination,
                 DatabaseError(
                     .tooLarge,
                     "key too large: \(key.count) bytes; at most \(Limits.keyBytesMax) are allowed"))
         }
-        guard !session.transaction.isPlanning else {
-            return session.transaction.plan(
+        guard !transaction.isPlanning else {
+            return transaction.plan(
                 code, flags: flags, expected: expected, route: route, key: key, value: value,
                 for: destination, isCharged: router.quotas.hasQuotas)
         }
@@ -34,16 +47,16 @@ struct OperationSender: SessionComponent {
         }
         let group = route.location.group
         if !flags.contains(.stale),
-            let late = session.lateAnswer(since: router.unreachedSince[group]),
+            let late = pipeline.timeoutError(since: router.unreachedSince[group]),
             !router.reachesLeader(of: group)
         {
-            return responses.receive(destination, late)
+            return pipeline.respond(destination, late)
         }
-        session.charge(route, isWrite: code.isWrite, key.count + value.count, destination)
+        usage.charge(route, isWrite: code.isWrite, key.count + value.count, destination)
         let error = router.core.submit(
             code, flags: flags, expected: expected, route: route, key: key, value: value,
             for: destination, now: router.now)
-        if let error { responses.receive(destination, error) }
+        if let error { pipeline.respond(destination, error) }
     }
 
     func submit(
@@ -73,11 +86,11 @@ struct OperationSender: SessionComponent {
         at name: UnsafeRawBufferPointer, _ projection: Projection, _ destination: Destination,
         flags: OperationFlags = []
     ) {
-        if let route = keyRoute(name) {
+        if let route = keyspace.keyRoute(name) {
             return look(at: name, route, projection, destination, flags: flags)
         }
-        guard let named = clientTable(named: name) else {
-            return responses.receive(destination, .nothing)
+        guard let named = keyspace.clientTable(named: name) else {
+            return pipeline.respond(destination, .nothing)
         }
         var id = ByteWriter()
         id.write(named.table.id)
@@ -87,7 +100,7 @@ struct OperationSender: SessionComponent {
             record.write(claim.flags)
             claim.write(into: &record)
         }
-        record.bytes.withUnsafeBytes { responses.receive(destination, .found($0)) }
+        record.bytes.withUnsafeBytes { pipeline.respond(destination, .found($0)) }
     }
 
     func look(

@@ -1,5 +1,3 @@
-// Builds the reply of a command that sends one operation per key or field.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -40,18 +38,26 @@ private struct PartialReply {
     }
 }
 
-struct ReplyCollector: SessionComponent {
-    struct State {
-        /// By slot.
-        fileprivate var partial: [UInt32: PartialReply] = [:]
-        fileprivate var byteCount = 0
+/// Builds the reply of a command that sends one operation per key or field.
+final class ReplyCollector {
+    private let router: Router
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let droppedTables: DroppedTables
+
+    /// The keys are slots.
+    @exclusivity(unchecked) private var partial: [UInt32: PartialReply] = [:]
+    @exclusivity(unchecked) private var byteCount = 0 {
+        didSet { pipeline.collectedBytes += byteCount - oldValue }
     }
 
-    let session: ClientSession
+    init(_ transaction: ClientTransaction, _ pipeline: Pipeline, _ droppedTables: DroppedTables) {
+        router = pipeline.router
+        (self.transaction, self.pipeline) = (transaction, pipeline)
+        self.droppedTables = droppedTables
+    }
 
-    var bufferedBytes: Int { session.collectorState.byteCount }
-
-    func reset() { session.collectorState = State() }
+    func reset() { (partial, byteCount) = ([:], 0) }
 
     // MARK: Requests
 
@@ -60,12 +66,12 @@ struct ReplyCollector: SessionComponent {
         -> Destination
     {
         guard id.traits.needsCollection else {
-            return Destination(session.client, session.openSlot(id, parts: parts), 0)
+            return pipeline.destination(pipeline.openSlot(id, parts: parts), 0)
         }
         let format = try id.definition.reply.bound(to: command)
-        let slot = session.openSlot(id, parts: parts)
-        session.collectorState.partial[slot] = PartialReply(format, parts: parts)
-        return Destination(session.client, slot, 0)
+        let slot = pipeline.openSlot(id, parts: parts)
+        partial[slot] = PartialReply(format, parts: parts)
+        return pipeline.destination(slot, 0)
     }
 
     /// Replies without asking a node, as if none of the `count` keys or fields existed.
@@ -73,7 +79,7 @@ struct ReplyCollector: SessionComponent {
         throws(DatabaseError)
     {
         let format = try id.definition.reply.bound(to: command)
-        session.reply { format.write(count: count, into: &$0) { _ in StoreResult(exists: false) } }
+        pipeline.reply { format.write(count: count, into: &$0) { _ in StoreResult(exists: false) } }
     }
 
     /// Calls `read` for the keys at `positions`, the parts of `slot`. If the reply could exceed its limit, a repeated key
@@ -86,14 +92,14 @@ struct ReplyCollector: SessionComponent {
         // A transaction has a lower limit, which the node enforces.
         let mayExceed =
             positions.count * Limits.valueBytesMax > ReplyLimits.bytesMax
-            && !session.transaction.isPlanning && session.collectorState.partial[slot] != nil
+            && !transaction.isPlanning && partial[slot] != nil
         let parts = mayExceed ? distinctParts(positions, of: command, slot) : nil
         for index in 0..<(parts?.count ?? positions.count)
-        where index == 0 || replies.ring.isOpen(slot) {
+        where index == 0 || pipeline.replies.ring.isOpen(slot) {
             let part = parts?[index] ?? index
             read(
                 command[positions.lowerBound + part],
-                Destination(session.client, slot, UInt32(part)))
+                pipeline.destination(slot, UInt32(part)))
         }
     }
 
@@ -107,25 +113,25 @@ struct ReplyCollector: SessionComponent {
                 firstParts[key] = part
                 return true
             }
-            session.collectorState.partial[slot]!.repeats[first, default: []].append(part)
+            partial[slot]!.repeats[first, default: []].append(part)
             return false
         }
-        replies[slot].remaining = UInt32(parts.count)
+        pipeline.replies[slot].remaining = UInt32(parts.count)
         return parts
     }
 
     // MARK: Responses
 
     func receive(_ destination: Destination, _ id: CommandID, _ answer: OperationAnswer) {
-        var error = responses.error(of: id, answer)
+        var error = router.clientError(of: id, answer)
         // A write has been applied, so its reply is sent in any case.
         if id.traits.returnsValues, answer.error == nil,
-            !session.admitsValue(of: answer.payload.count), id.traits.operationClass == .get
+            !pipeline.admitsValue(of: answer.payload.count), id.traits.operationClass == .get
         {
             error = .outputBufferFull
         }
-        let slot = replies[destination.slot]
-        guard slot.remaining == 1, session.collectorState.partial.isEmpty else {
+        let slot = pipeline.replies[destination.slot]
+        guard slot.remaining == 1, partial.isEmpty else {
             return collect(destination, id, answer, error)
         }
         end(destination.slot, id, error) {
@@ -138,29 +144,30 @@ struct ReplyCollector: SessionComponent {
         _ error: DatabaseError?
     ) {
         let serial = destination.slot
-        var slot = replies[serial]
+        var slot = pipeline.replies[serial]
         let (format, tally) = (id.definition.reply, slot.tally)
         slot.remaining -= 1
-        let before = session.collectorState.partial[serial]?.byteCount ?? 0
+        let before = self.partial[serial]?.byteCount ?? 0
         if let error {
-            session.collectorState.partial[serial, default: PartialReply(format)].fail(error)
+            self.partial[serial, default: PartialReply(format)].fail(error)
         } else if case .count(let existing) = format {
             if exists(id, answer) == existing { slot.tally += 1 }
         } else if case .each = format {
-            var element = RESPWriter(version: session.version)
+            var element = RESPWriter(version: pipeline.version)
             write(format, id, answer, tally: tally, &element)
-            session.collectorState.partial[serial]!.keep(element.take(), at: Int(destination.part))
+            self.partial[serial]!.keep(element.take(), at: Int(destination.part))
         }
-        let after = session.collectorState.partial[serial]?.byteCount ?? 0
-        session.collectorState.byteCount += after - before
-        replies[serial] = slot
+        let after = self.partial[serial]?.byteCount ?? 0
+        byteCount += after - before
+        pipeline.replies[serial] = slot
         // A read that is too large need not wait for its other values: responses for a slot that has left the ring are ignored.
         let isRefused =
-            id.traits.operationClass == .get && replies.ring.isHead(serial) && droppedTables.isEmpty
-            && session.collectorState.partial[serial]?.error?.code == .tooLarge
+            id.traits.operationClass == .get && pipeline.replies.ring.isHead(serial)
+            && droppedTables.isEmpty
+            && self.partial[serial]?.error?.code == .tooLarge
         guard slot.remaining == 0 || isRefused else { return }
-        let partial = session.collectorState.partial.removeValue(forKey: serial)
-        session.collectorState.byteCount -= after
+        let partial = self.partial.removeValue(forKey: serial)
+        byteCount -= after
         end(serial, id, partial?.error) { writer in
             guard case .each = format, let elements = partial?.elements else {
                 return write(partial?.format ?? format, id, answer, tally: tally, &writer)
@@ -175,9 +182,11 @@ struct ReplyCollector: SessionComponent {
         _ slot: UInt32, _ id: CommandID, _ error: DatabaseError?,
         _ success: (inout RESPWriter) -> Void
     ) {
-        if id.traits.handler == .watch { session.watchDidEnd(replies[slot], error) }
-        session.count(id.traits.operationClass, error?.code, slot: slot)
-        session.finish(slot) { writer in
+        if id.traits.handler == .watch {
+            transaction.endWatch(from: Int(pipeline.replies[slot].tally), succeeded: error == nil)
+        }
+        pipeline.count(id.traits.operationClass, error?.code, slot: slot)
+        pipeline.finish(slot) { writer in
             if let error { writer.error(error) } else { success(&writer) }
         }
     }

@@ -1,22 +1,78 @@
-// Passes a response to the component that waits for it, after checking the type of the key that it read.
-
 import KVBase
+import QuorumCore
+import RESP
 import RedisCommands
 import ShardCore
 import ValueCore
+import WireProtocol
 
-struct ResponseHandler: SessionComponent {
-    let session: ClientSession
+/// Passes a response to the executor that waits for it, after checking the type of the key that it read.
+final class ResponseHandler: PipelineDelegate {
+    private let router: Router
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let tableWaiter: TableWaiter
+    private let droppedTables: DroppedTables
+    private let collector: ReplyCollector
+    private let replay: CommandReplay
+    private let scans: ScanExecutor
+    private let multiKey: MultiKeyExecutor
+    private let inlineHashes: InlineHashExecutor
+    private let standalone: StandaloneProgram
+    private let evaluator: TransactionEvaluator
+    private let programs: ProgramExecutor
+    private let exchange: ExchangeExecutor
+    private let dividedBlock: DividedBlockExecutor
+    private let transactions: TransactionExecutor
+
+    /// A write was acknowledged while only the leader had it, so it may be lost.
+    private(set) var hasUnconfirmedWrite = false
+
+    init(
+        _ transaction: ClientTransaction, _ pipeline: Pipeline, _ usage: UsageRecorder,
+        _ tableWaiter: TableWaiter, _ droppedTables: DroppedTables, _ collector: ReplyCollector,
+        _ replay: CommandReplay, _ scans: ScanExecutor, _ multiKey: MultiKeyExecutor,
+        _ inlineHashes: InlineHashExecutor, _ standalone: StandaloneProgram,
+        _ evaluator: TransactionEvaluator, _ programs: ProgramExecutor,
+        _ exchange: ExchangeExecutor, _ dividedBlock: DividedBlockExecutor,
+        _ transactions: TransactionExecutor
+    ) {
+        router = pipeline.router
+        (self.transaction, self.pipeline, self.usage) = (transaction, pipeline, usage)
+        (self.tableWaiter, self.droppedTables) = (tableWaiter, droppedTables)
+        (self.collector, self.replay, self.scans) = (collector, replay, scans)
+        (self.multiKey, self.inlineHashes, self.standalone) = (multiKey, inlineHashes, standalone)
+        (self.evaluator, self.programs, self.exchange) = (evaluator, programs, exchange)
+        (self.dividedBlock, self.transactions) = (dividedBlock, transactions)
+        pipeline.delegate = self
+    }
+
+    /// Accounts for a node's response, and then handles it.
+    func receiveFromNode(_ destination: Destination, _ answer: OperationAnswer) {
+        invariant(destination.client == pipeline.client)
+        guard pipeline.isWaiting(for: destination) else { return }
+        if dividedBlock.isWaiting(for: destination) {
+            dividedBlock.attributeResponse(to: destination)
+        }
+        usage.charge(sent: answer.payload.count, destination)
+        if answer.holders == .leader { hasUnconfirmedWrite = true }
+        receive(destination, answer)
+    }
 
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         // A scan that failed leaves pages in flight.
-        guard session.isWaiting(for: destination) else { return }
+        guard pipeline.isWaiting(for: destination) else { return }
         if programs.isWaiting(for: destination) { return programs.receive(destination, answer) }
-        if evaluator.isWaiting(for: destination) { return evaluator.receive(destination, answer) }
+        if evaluator.isWaiting(for: destination) {
+            return evaluator.receive(destination, answer, to: self)
+        }
         if standalone.isWaiting(for: destination) { return standalone.receive(destination, answer) }
-        if multiKey.isWaiting(for: destination) { return multiKey.receive(destination, answer) }
+        if multiKey.isWaiting(for: destination) {
+            return multiKey.receive(destination, answer, to: self)
+        }
         if droppedTables.receiveLookup(destination, answer) { return }
-        let slot = replies[destination.slot]
+        let slot = pipeline.replies[destination.slot]
         let id = CommandID(rawValue: slot.kind)
         if slot.isKept { return inlineHashes.receive(destination.slot, id, answer) }
         if answer.error == .isTable, let table = answer.claimant,
@@ -35,7 +91,7 @@ struct ResponseHandler: SessionComponent {
 
     /// Takes an error of the router itself as the response.
     func receive(_ destination: Destination, _ error: DatabaseError) {
-        if error.code == .tableNotFound, session.isWaiting(for: destination),
+        if error.code == .tableNotFound, pipeline.isWaiting(for: destination),
             !programs.isWaiting(for: destination), !evaluator.isWaiting(for: destination)
         {
             return droppedTables.tableWasDropped(destination)
@@ -47,25 +103,6 @@ struct ResponseHandler: SessionComponent {
         }
     }
 
-    /// The error that the client gets for a response, if any.
-    func error(of id: CommandID, _ answer: OperationAnswer) -> DatabaseError? {
-        guard let error = answer.databaseError else { return nil }
-        switch error.code {
-        // A field has only the condition of `put(ifAbsent:)`, whose failure is a result.
-        case .conditionFailed where id.traits.target == .fields: return nil
-        case .isTable:
-            // Outside transactions, `RequestRouter` handles the claims of dropped tables.
-            if let table = error.table, router.core.claimant(table) != .table {
-                return .tableIsBeingDropped
-            }
-            guard id.traits.deletesKeys else { return .keyIsTable }
-            return DatabaseError(
-                .overloaded,
-                "a table of that name was created concurrently; nothing was deleted from it")
-        default: return error
-        }
-    }
-
     private func receiveClaim(
         of table: TableID, _ rule: CommandTraits.TypeRule, _ destination: Destination,
         _ id: CommandID, _ answer: OperationAnswer
@@ -74,7 +111,7 @@ struct ResponseHandler: SessionComponent {
         case (.table, .nameLookup), (.unknown, .nameLookup): deliver(destination, id, answer)
         case (.table, _) where replay.hasOvertakenDrop(of: table, destination.slot):
             receive(destination, .tableIsBeingDropped)
-        case (.table, .watch): receive(destination, ClientSession.cannotWatchTable)
+        case (.table, .watch): receive(destination, .cannotWatchTable)
         case (.table, _): apply(rule, destination, id, answer)
         // A condition that the key is missing would fail until the claim is released.
         case (.gone, .exchange): receive(destination, .tableIsBeingDropped)
@@ -86,13 +123,13 @@ struct ResponseHandler: SessionComponent {
         case (.gone, _): deliver(destination, id, .nothing)
         case (.unknown, _):
             let record = Bytes(answer.payload)
-            router.ask(about: table) { [weak session] error in
-                guard let handler = session?.responses else { return }
-                if let error { return handler.receive(destination, error) }
+            router.ask(about: table) { [weak self] error in
+                guard let self else { return }
+                if let error { return receive(destination, error) }
                 record.withUnsafeBytes { bytes in
                     var again = answer
                     again.payload = bytes
-                    handler.receive(destination, again)
+                    self.receive(destination, again)
                 }
             }
         }
@@ -114,20 +151,132 @@ struct ResponseHandler: SessionComponent {
         switch id.traits.handler {
         case .collector:
             collector.receive(destination, id, answer)
-            if id.traits.isMultiKey { multiKey.drain() }
+            if id.traits.isMultiKey { multiKey.drain(to: self) }
         case .watch:
             if answer.error == nil {
-                session.transaction.recordWatch(Int(destination.part), answer.sequencer)
+                transaction.recordWatch(Int(destination.part), answer.sequencer)
             }
             collector.receive(destination, id, answer)
         case .scan: scans.receive(destination, answer)
         case .exchange: exchange.receive(destination, answer)
         case .transaction where dividedBlock.isWaiting(for: destination):
-            dividedBlock.receive(destination, answer)
-        case .transaction: session.transactionDidEnd(answer)
-        case .nameLookup: session.nameLookDidEnd(destination.slot, answer)
+            dividedBlock.receive(destination, answer, to: self)
+        case .transaction: transactions.receive(answer, to: self)
+        case .nameLookup: tableWaiter.nameLookupDidEnd(destination.slot, answer)
         // The response to a wait that was cancelled.
         case .program: break
+        }
+    }
+
+    // MARK: Quorum tables
+
+    func receive(_ ending: QuorumEffects.Ending) {
+        let destination = ending.destination
+        guard pipeline.isWaiting(for: destination) else { return }
+        if let code = ending.result.code {
+            router.observe(code, took: router.now - ending.submitted)
+        }
+        switch ending.result {
+        case .found(let record):
+            guard let record, let newest = record.values.last else {
+                return receiveFromNode(destination, .nothing)
+            }
+            let traits = pipeline.commandID(destination.slot).traits
+            if traits.target == .records,
+                pipeline.replies[destination.slot].tally == RecordDetail.conflicts.rawValue
+            {
+                let context = ReadContext(record.marks, of: ending.key, in: ending.table)
+                return replyWithConflicts(record, context, destination)
+            }
+            // A stored value is read only for its expiry time: flags 0 say that it has none.
+            receiveQuorumValue(
+                destination, .found, newest.sequencer,
+                traits.payload == .storedValue ? [0] : newest.bytes)
+        case .written(let sequencer, let hadValue):
+            receiveQuorumValue(destination, hadValue ? .found : [], sequencer, [])
+        case .listed(let entries, let end):
+            guard let page = scans.walk?.page(of: entries, end: end) else { return }
+            usage.charge(sent: page.records.byteCount, destination, isQuorum: true)
+            scans.receive(destination, page)
+        case .failed(let error): receive(destination, error)
+        }
+    }
+
+    private func replyWithConflicts(
+        _ record: QuorumRecord, _ context: ReadContext, _ destination: Destination
+    ) {
+        var values: [Bytes] = []
+        for value in record.values where !values.contains(value.bytes) {
+            values.append(value.bytes)
+        }
+        let byteCount = values.reduce(0) { $0 + $1.count }
+        guard pipeline.admitsValue(of: byteCount) else {
+            return receive(destination, .outputBufferFull)
+        }
+        usage.charge(sent: byteCount, destination, isQuorum: true)
+        pipeline.count(.get, nil, slot: destination.slot)
+        pipeline.finish(destination.slot) {
+            RecordCommands.writeConflicts(values, context, into: &$0)
+        }
+    }
+
+    private func receiveQuorumValue(
+        _ destination: Destination, _ flags: ResponseFlags, _ sequencer: Sequencer, _ payload: Bytes
+    ) {
+        payload.withUnsafeBytes {
+            receiveFromNode(
+                destination,
+                OperationAnswer(error: nil, flags: flags, sequencer: sequencer, payload: $0))
+        }
+    }
+
+    // MARK: PipelineDelegate
+
+    func pipelineWillDropSlots() {
+        invariant(
+            !dividedBlock.isWaiting(for: pipeline.destination(pipeline.replies.ring.head, 0)),
+            "a part may have been applied")
+        collector.reset()
+        exchange.reset()
+        programs.reset()
+        evaluator.reset()
+        standalone.reset()
+    }
+
+    func pipelineDidFinishScan() { scans.reset() }
+
+    func pipelineWillClose() { programs.stopBlocking() }
+}
+
+extension Router {
+    /// The error that the client gets for a response, if any.
+    func clientError(of id: CommandID, _ answer: OperationAnswer) -> DatabaseError? {
+        guard let error = answer.databaseError else { return nil }
+        switch error.code {
+        // A field has only the condition of `put(ifAbsent:)`, whose failure is a result.
+        case .conditionFailed where id.traits.target == .fields: return nil
+        case .isTable:
+            // Outside transactions, `RequestRouter` handles the claims of dropped tables.
+            if let table = error.table, core.claimant(table) != .table {
+                return .tableIsBeingDropped
+            }
+            guard id.traits.deletesKeys else { return .keyIsTable }
+            return DatabaseError(
+                .overloaded,
+                "a table of that name was created concurrently; nothing was deleted from it")
+        default: return error
+        }
+    }
+}
+
+extension QuorumEffects.Result {
+    /// The histogram that records its latency; nil for an error.
+    fileprivate var code: OperationCode? {
+        switch self {
+        case .found: .get
+        case .written: .put
+        case .listed: .list
+        case .failed: nil
         }
     }
 }

@@ -12,47 +12,54 @@ struct CollectionCopy {
     private let destination: Bytes
     private let request: CopyRequest
     private let slot: UInt32
+    private let pipeline: Pipeline
+    /// It stores this copy while a step runs.
+    private unowned let standalone: StandaloneProgram
 
     /// Precondition: the request names a database.
-    init(_ command: ParsedCommand, _ request: CopyRequest, slot: UInt32) {
+    init(
+        _ command: ParsedCommand, _ request: CopyRequest, slot: UInt32, _ pipeline: Pipeline,
+        _ standalone: StandaloneProgram
+    ) {
         (source, destination) = (command.bytes(1), command.bytes(2))
         (self.request, self.slot) = (request, slot)
+        (self.pipeline, self.standalone) = (pipeline, standalone)
     }
 
-    func start(in session: ClientSession) {
+    func start(from database: DatabaseID) {
         let dump = StandaloneProgram.Request(
-            command: KeyTransfer.dump(source), database: session.database, isWrite: false)
-        session.standalone.run(dump, slot: slot) { restore($1, in: $0) }
+            command: KeyTransfer.dump(source), database: database, isWrite: false)
+        standalone.run(dump, slot: slot) { self.restore($0) }
     }
 
-    private func restore(_ dump: Result<Bytes, DatabaseError>, in session: ClientSession) {
+    private func restore(_ dump: Result<Bytes, DatabaseError>) {
         guard case .success(let reply) = dump,
             let parts = (try? RESPReply(parsing: reply))?.elements?.compactMap(\.bytes)
-        else { return finish(dump, in: session) }
+        else { return finish(dump) }
         // The source was deleted after the router had read it.
         guard !parts.isEmpty else {
-            session.count(.put, nil, slot: slot)
-            return session.finish(slot) { $0.integer(0) }
+            pipeline.count(.put, nil, slot: slot)
+            return pipeline.finish(slot) { $0.integer(0) }
         }
         var denial: Denial?
-        CommandReader.read(session.deferred.command) {
-            denial = session.reauthorization.denial(of: $0)
+        CommandReader.read(pipeline.deferred.command) {
+            denial = pipeline.connection.currentDenial(of: $0)
         }
-        if let denial { return session.refuse(denial, in: slot) }
+        if let denial { return pipeline.refuse(denial, in: slot) }
         let restore = StandaloneProgram.Request(
             command: KeyTransfer.restore(
                 parts, at: destination, replaces: request.replacesDestination),
             database: request.database!, isWrite: true)
-        session.standalone.run(restore, slot: slot) { finish($1, in: $0) }
+        standalone.run(restore, slot: slot) { finish($0) }
     }
 
-    private func finish(_ result: Result<Bytes, DatabaseError>, in session: ClientSession) {
+    private func finish(_ result: Result<Bytes, DatabaseError>) {
         let subject = SlowLog.Subject(key: destination)
         switch result {
-        case .success(let reply): session.programSender.finish(slot, with: reply, about: subject)
+        case .success(let reply): pipeline.finish(slot, with: reply, about: subject)
         case .failure(let error):
-            session.count(.put, error.code, slot: slot, about: subject)
-            session.finish(slot) { $0.error(error) }
+            pipeline.count(.put, error.code, slot: slot, about: subject)
+            pipeline.finish(slot) { $0.error(error) }
         }
     }
 }

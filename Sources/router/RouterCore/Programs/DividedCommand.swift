@@ -19,7 +19,7 @@ struct DividedCommand {
         /// HRANDFIELD, which draws from the first fields as it does on a table.
         case sample(FieldSample, ScanReply)
         case all(ScanReply)
-        case page(RouterCore.ScanPage, ScanOptions, ScanReply)
+        case page(ScanPage, ScanOptions, ScanReply)
     }
 
     private static let wasReplaced = DatabaseError(
@@ -74,7 +74,7 @@ struct DividedCommand {
             switch request.selection {
             case .all: kind = .all(request.reply)
             case .page(let cursor, let options):
-                let page = RouterCore.ScanPage(
+                let page = ScanPage(
                     table: command.bytes(1), cursor: cursor, count: options.count,
                     cursors: router.cursors)
                 guard let page else { throw .invalidCursor }

@@ -1,12 +1,12 @@
-// Decides which commands and transactions the leader evaluates.
-
 import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
+import ValueCore
 
-struct EvaluationPolicy: SessionComponent {
+/// Decides which commands and transactions the leader evaluates.
+final class EvaluationPolicy {
     /// Why a transaction is evaluated. Unless that is `required`, its commands on table records are planned and sent with the
     /// program, and all of it can be planned instead, but not on paged hashes.
     enum Need {
@@ -16,12 +16,20 @@ struct EvaluationPolicy: SessionComponent {
         case records
     }
 
-    let session: ClientSession
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+
+    init(_ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+    }
 
     // MARK: Hashes
 
     /// The operator wants large hashes as tables.
-    var convertsHashes: Bool { session.database.hasTables && isConversionEnabled }
+    var convertsHashes: Bool { keyspace.database.hasTables && isConversionEnabled }
 
     private var isConversionEnabled: Bool {
         router.settings.convertsLargeHashes && router.settings.createsImplicitTables
@@ -32,29 +40,42 @@ struct EvaluationPolicy: SessionComponent {
         return isConversionEnabled || !router.core.map.isUndivided(.zero) ? .inline : .versioned
     }
 
+    /// Whether a hash may become a table because of its name or size.
+    var hasImplicitTables: Bool {
+        keyspace.database.hasTables && router.settings.createsImplicitTables
+    }
+
+    /// Whether the command creates a table if its key is unused. In a transaction it does not, since the table would
+    /// outlive a failed EXEC.
+    func createsTable(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        id.traits.createsHash && hasImplicitTables && !pipeline.isHashFound
+            && !transaction.isPlanning && !command[1].contains(UInt8(ascii: ":"))
+            && Limits.isValidTableName(command[1])
+    }
+
     /// Whether hashes that are not tables may have pages, outside a transaction that is planned.
-    var takesHashes: Bool { !session.transaction.isPlanning && hasPages }
+    var takesHashes: Bool { !transaction.isPlanning && hasPages }
 
     var hasPages: Bool {
-        router.level >= .programs && router.core.map.table(of: session.database) != nil
-            && largeHashes(in: session.database) != .inline
+        router.level >= .programs && router.core.map.table(of: keyspace.database) != nil
+            && largeHashes(in: keyspace.database) != .inline
     }
 
     /// Otherwise a large hash gets pages with the next write that the leader evaluates.
-    var convertsByGrowth: Bool { hashes.hasImplicitTables && !hasPages }
+    var convertsByGrowth: Bool { hasImplicitTables && !hasPages }
 
     /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
     /// transaction above their limits, which earlier releases accepted in this way.
     var convertsToFit: Bool {
         convertsByGrowth
-            || hashes.hasImplicitTables
-                && session.transaction.evaluationFailure?.error.code == .tooLarge
+            || hasImplicitTables
+                && transaction.evaluationFailure?.error.code == .tooLarge
     }
 
     /// False if the transaction would have too many operations with that hash as a table. Options count as fields.
     func mayFitAsTable(_ name: UnsafeRawBufferPointer) -> Bool {
         var fieldCount = 0
-        CommandReader.read(session.transaction.commands) { command in
+        CommandReader.read(transaction.commands) { command in
             guard CommandTable.find(command)?.traits.createsHash == true,
                 compareBytes(command[1], name) == 0
             else { return }
@@ -65,40 +86,11 @@ struct EvaluationPolicy: SessionComponent {
 
     // MARK: Commands
 
-    /// False for a hash of database 0 unless it joins a program, so that `HashExecutor` looks for its table only once.
     @inline(__always)
-    func takes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        if isRequired(id) { return true }
-        guard
-            !programs.isEmpty || session.transaction.isPlanning || session.deferred.needsEvaluation
-        else { return false }
-        return joins(command, id)
-    }
-
-    @inline(__always)
-    private func isRequired(_ id: CommandID) -> Bool {
+    func isRequired(_ id: CommandID) -> Bool {
         id.traits.handler == .program
-            || id.traits.target == .fields && !session.database.hasTables
-                && router.core.map.table(of: session.database) != nil
-    }
-
-    private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        if session.transaction.isPlanning {
-            guard let need = evaluator.need else { return false }
-            if need != .required, id.traits.usesRecords, isPlanned(command, id) { return false }
-            guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
-            return hasPages && (session.database.hasTables || !id.spec.isWrite)
-        }
-        guard case .store = id.definition.body, replay.slot == nil,
-            command.count == 1 || !isTable(command[1])
-        else { return false }
-        if session.deferred.needsEvaluation { return true }
-        if id.traits.target == .fields { return hasPages && !hashes.createsTable(command, id) }
-        if id.traits.target == .records {
-            return session.database.hasTables && programs.endsWithRecords(of: command[1])
-        }
-        // Commands on several keys have higher limits than a program.
-        return id.isAdaptable && id.hasOneKey(command)
+            || id.traits.target == .fields && !keyspace.database.hasTables
+                && router.core.map.table(of: keyspace.database) != nil
     }
 
     // MARK: Transactions
@@ -106,7 +98,7 @@ struct EvaluationPolicy: SessionComponent {
     /// Nil if the transaction is to be planned.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        let allowsHashes = hasPages && session.transaction.evaluationFailure == nil
+        let allowsHashes = hasPages && transaction.evaluationFailure == nil
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
@@ -119,14 +111,20 @@ struct EvaluationPolicy: SessionComponent {
         return need
     }
 
-    /// Only a plan can use the records of a table. Commands on keys need just its claim, so the program takes them all
-    /// and keeps their order, even if the map is stale. Planning refuses the deletion of a table.
-    private func isPlanned(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        (id.traits.target != .keys || id.traits.deletesKeys) && !tableNames(in: command, id).isEmpty
+    /// Nil if EXEC can be evaluated when it runs again.
+    func planDidMeetPagedHash() -> DatabaseError? {
+        if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
+        // The hash may have got its pages since the leader was asked, or since the map was read.
+        transaction.setEvaluationFailure(nil)
+        guard need(of: transaction.commands) == nil else { return nil }
+        return convertsHashes ? .isPagedHash : .mapLacksPages
     }
 
-    func tableNames(in command: ParsedCommand, _ id: CommandID) -> [Bytes] {
-        id.definition.spec.keyPositions(in: command.count)?
-            .filter { isTable(command[$0]) }.map(command.bytes) ?? []
+    /// Only a plan can use the records of a table. Commands on keys need just its claim, so the program takes them all
+    /// and keeps their order, even if the map is stale. Planning refuses the deletion of a table.
+    func isPlanned(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        (id.traits.target != .keys || id.traits.deletesKeys)
+            && !keyspace.tableNames(in: command, id).isEmpty
     }
+
 }

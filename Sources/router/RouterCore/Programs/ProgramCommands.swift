@@ -20,7 +20,7 @@ extension CommandTable {
                 name: "script|kill", arity: 2, group: .scripting, access: .nothing,
                 summary: "no effect: a script ends at its limit, long before it could be killed"
             ) { session, _ in
-                session.reply { $0.error("NOTBUSY", "No scripts in execution right now.") }
+                session.pipeline.reply { $0.error("NOTBUSY", "No scripts in execution right now.") }
             },
         ]
 }

@@ -1,17 +1,11 @@
-// What pipelines and transactions share when they run as programs: routing, claims of tables, and replies.
-
 import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
 
-struct ProgramSender: SessionComponent {
-    struct State {
-        /// The next program ignores this table's claim.
-        fileprivate var droppedTable = TableID.none
-    }
-
+/// Does what pipelines and transactions share when they run as programs: routing, claims of tables, and replies.
+final class ProgramSender {
     /// What became of a claim that ended a program.
     enum Claim {
         case table
@@ -20,7 +14,7 @@ struct ProgramSender: SessionComponent {
         case unknown(DatabaseError)
     }
 
-    /// That of every program's `Destination`.
+    /// The part of every program's `Destination`.
     static let part = UInt32.max - 2
     private static let retryDelay = Nanoseconds.milliseconds(20)
 
@@ -35,19 +29,40 @@ struct ProgramSender: SessionComponent {
     static let invalidReplyCount = DatabaseError(
         .malformed, "protocol error: the replies of a program do not match its commands")
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let evaluation: EvaluationPolicy
+    private let sender: OperationSender
+    private let scripts: ScriptResolver
+
+    /// The next program ignores this table's claim.
+    @exclusivity(unchecked) private var droppedTable = TableID.none
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ evaluation: EvaluationPolicy, _ sender: OperationSender,
+        _ scripts: ScriptResolver
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
+        (self.usage, self.evaluation, self.sender) = (usage, evaluation, sender)
+        self.scripts = scripts
+    }
 
     // MARK: Requests
 
     /// Commands without a key go where the scripts are stored.
     func route(of key: Bytes?) -> ClusterMap.Route? {
-        (key ?? ReservedKey.script([])).withUnsafeBytes { keyRoute($0) }
+        (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
     }
 
     func program(of batch: ProgramBatch) -> Program {
-        var program = Program(version: session.version)
+        var program = Program(version: pipeline.version)
         program.commands = batch.commands
-        if batch.hasScript, !session.isFree { program.rules = session.account?.rules ?? [] }
+        if batch.hasScript, !connection.isFree { program.rules = connection.account?.rules ?? [] }
         return program
     }
 
@@ -55,8 +70,8 @@ struct ProgramSender: SessionComponent {
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
         -> Bytes
     {
-        program.largeHashes = evaluation.largeHashes(in: database ?? session.database)
-        program.droppedTable = session.programSenderState.droppedTable
+        program.largeHashes = evaluation.largeHashes(in: database ?? keyspace.database)
+        program.droppedTable = droppedTable
         let encoded = program.encode()
         guard encoded.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
             throw Self.tooLarge
@@ -68,7 +83,7 @@ struct ProgramSender: SessionComponent {
         _ program: consuming Program, isLogged: Bool, to route: ClusterMap.Route?,
         of database: DatabaseID? = nil, _ destination: Destination
     ) throws(DatabaseError) {
-        guard let route else { throw ClientSession.lacksTableOfNames }
+        guard let route else { throw .keyspaceMissing }
         let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
         try encode(program, for: database).withUnsafeBytes {
             sender.submit(code, [], nil, route, .noBytes, $0, destination)
@@ -76,7 +91,7 @@ struct ProgramSender: SessionComponent {
     }
 
     func mayRetry(_ destination: Destination) -> Bool {
-        router.now - replies[destination.slot].opened < router.core.tuning.requestDeadline
+        router.now - pipeline.replies[destination.slot].opened < router.core.tuning.requestDeadline
     }
 
     // MARK: Claims
@@ -84,22 +99,22 @@ struct ProgramSender: SessionComponent {
     /// `completion` is not called once the destination's slot is gone.
     func resolveClaim(
         of table: TableID, for destination: Destination,
-        _ completion: @escaping (ClientSession, Claim) -> Void
+        _ completion: @escaping (Claim) -> Void
     ) {
         switch router.core.claimant(table) {
-        case .table: completion(session, .table)
-        case .gone where session.programSenderState.droppedTable == .none:
-            session.programSenderState.droppedTable = table
-            completion(session, .dropped)
+        case .table: completion(.table)
+        case .gone where droppedTable == .none:
+            droppedTable = table
+            completion(.dropped)
         case .gone:
             // A program can ignore one claim only. The controller is about to release the others.
-            schedule(after: Self.retryDelay, for: destination) { completion($0, .dropped) }
+            schedule(after: Self.retryDelay, for: destination) { completion(.dropped) }
         case .unknown:
-            router.ask(about: table) { [weak session] error in
-                guard let session, session.isWaiting(for: destination) else { return }
-                session.router.tick()
-                if let error { return completion(session, .unknown(error)) }
-                session.programSender.resolveClaim(of: table, for: destination, completion)
+            router.ask(about: table) { [weak self] error in
+                guard let self, pipeline.isWaiting(for: destination) else { return }
+                router.tick()
+                if let error { return completion(.unknown(error)) }
+                resolveClaim(of: table, for: destination, completion)
             }
         }
     }
@@ -107,17 +122,17 @@ struct ProgramSender: SessionComponent {
     /// `body` is not called once the destination's slot is gone.
     func schedule(
         after delay: Nanoseconds, for destination: Destination,
-        _ body: @escaping (ClientSession) -> Void
+        _ body: @escaping () -> Void
     ) {
-        router.host.schedule(after: delay) { [weak session] in
-            guard let session, session.isWaiting(for: destination) else { return }
-            session.router.tick()
-            body(session)
+        router.host.schedule(after: delay) { [weak self] in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
+            router.tick()
+            body()
         }
     }
 
     /// Call when a program has ended for good.
-    func forgetClaim() { session.programSenderState.droppedTable = .none }
+    func forgetClaim() { droppedTable = .none }
 
     // MARK: Replies
 
@@ -132,47 +147,39 @@ struct ProgramSender: SessionComponent {
     /// A node times a program as a whole, so the slow log shows that time for each of its commands. Otherwise the first
     /// would be blamed for a script that follows it.
     func shareExecutionTime(of destination: Destination, with slots: some Sequence<UInt32>) {
-        let time = replies[destination.slot].executedMicros
+        let time = pipeline.replies[destination.slot].executedMicros
         guard time > 0 else { return }
-        for slot in slots where replies.contains(slot) { replies[slot].executedMicros = time }
+        for slot in slots where pipeline.replies.contains(slot) {
+            pipeline.replies[slot].executedMicros = time
+        }
     }
 
-    /// `chargedSlot`: that of the command which was charged with the bytes of the whole program.
+    /// `chargedSlot` is the slot of the command that was charged with the bytes of the whole program.
     func finish(_ command: QueuedCommand, with reply: Bytes, chargedSlot: UInt32?) {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
         let uncharged = (command.slot == chargedSlot ? 1 : 0)..<1 + command.additionalKeyCount
         if !uncharged.isEmpty, let route = route(of: command.key) {
             for number in uncharged {
-                session.charge(
+                usage.charge(
                     route, isWrite: command.isWrite, 0,
-                    Destination(session.client, command.slot, 0),
+                    pipeline.destination(command.slot, 0),
                     isAdditionalKey: number > 0)
             }
         }
         // A write has been applied, so its reply is sent in any case.
-        guard session.admitsValue(of: reply.count) || command.isWrite else {
+        guard pipeline.admitsValue(of: reply.count) || command.isWrite else {
             return finish(command, .outputBufferFull)
         }
-        finish(command.slot, with: reply, about: command.subject)
-    }
-
-    func finish(_ slot: UInt32, with reply: Bytes, about subject: SlowLog.Subject) {
-        let isError = reply.first == UInt8(ascii: "-")
-        session.count(
-            commandID(slot).traits.operationClass, isError ? .invalidRequest : nil, slot: slot,
-            about: subject)
-        session.finish(slot) { writer in
-            reply.withUnsafeBytes { writer.append(encoded: $0) }
-        }
+        pipeline.finish(command.slot, with: reply, about: command.subject)
     }
 
     func finish(_ command: QueuedCommand, _ error: DatabaseError) {
         guard command.lookup == nil else { return scripts.lookUpDidFail(error, command.slot) }
         var error = error
         if error.code == .unknownOutcome, !command.isWrite { error.code = .unavailable }
-        session.count(
-            commandID(command.slot).traits.operationClass, error.code, slot: command.slot,
+        pipeline.count(
+            pipeline.commandID(command.slot).traits.operationClass, error.code, slot: command.slot,
             about: command.subject)
-        session.finish(command.slot) { $0.error(error) }
+        pipeline.finish(command.slot) { $0.error(error) }
     }
 }

@@ -1,5 +1,3 @@
-// Finds the source for EVALSHA: in the router's cache, or else in the selected database.
-
 import KVBase
 import LeaderCommands
 import RESP
@@ -32,21 +30,34 @@ struct ScriptCache {
     }
 }
 
-struct ScriptResolver: SessionComponent {
-    struct State {
-        /// Lookups for the deferred command, which may be an EXEC with several. Nil: the script is not stored.
-        fileprivate var found: [Bytes: Bytes?] = [:]
+/// Finds the source for EVALSHA: in the router's cache, or else in the selected database.
+final class ScriptResolver {
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+
+    /// Lookups for the deferred command, which may be an EXEC with several. Nil: the script is not stored.
+    @exclusivity(unchecked) private var found: [Bytes: Bytes?] = [:]
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
+        self.pipeline = pipeline
     }
 
-    let session: ClientSession
-
     /// Call when a command has run without being deferred.
-    func forgetLookups() { if !session.scriptState.found.isEmpty { session.scriptState = State() } }
+    func forgetLookups() { if !found.isEmpty { found = [:] } }
 
-    /// False if the command was answered or deferred.
-    func prepare(_ queued: inout QueuedCommand, _ command: ParsedCommand, _ id: CommandID)
-        throws(DatabaseError) -> Bool
-    {
+    /// False if the command was answered or deferred. `enqueue` sends a lookup of a stored script to its leader.
+    func prepare(
+        _ queued: inout QueuedCommand, _ command: ParsedCommand, _ id: CommandID,
+        enqueue: (QueuedCommand) -> Void
+    ) throws(DatabaseError) -> Bool {
         switch id.program {
         case nil, .command: return true
         case .script:
@@ -55,24 +66,26 @@ struct ScriptResolver: SessionComponent {
             return true
         case .scriptByDigest:
             _ = try ScriptCommands.keys(of: command)
-            guard let source = source(for: command) else { return false }
+            guard let source = source(for: command, enqueue) else { return false }
             queued.substitute(source, in: command)
             queued.scriptDigest = ScriptCommands.digest(command[1])
             return true
         case .scriptLoad:
             let digest = remember(command[2])
             // A user who cannot write gets no storage, and so must load the script at each router.
-            guard session.isFree || session.account?.rights.prefixes(of: .write).isEmpty == false
+            guard
+                connection.isFree
+                    || connection.account?.rights.prefixes(of: .write).isEmpty == false
             else {
-                session.reply { $0.bulk(digest) }
+                pipeline.reply { $0.bulk(digest) }
                 return false
             }
         case .scriptFlush: router.scriptCache = ScriptCache()
         case .scriptExists: break
         }
         // The stored scripts have a slot of their own.
-        if evaluator.isPlanning, databases.isSharded {
-            throw ClientSession.isRefusedWithin(id.spec)
+        if transaction.isPlanning, keyspace.isSharded {
+            throw .refusedInTransaction(id.spec)
         }
         return true
     }
@@ -85,43 +98,45 @@ struct ScriptResolver: SessionComponent {
         return digest
     }
 
-    private func source(for command: ParsedCommand) -> Bytes? {
+    private func source(for command: ParsedCommand, _ enqueue: (QueuedCommand) -> Void) -> Bytes? {
         let digest = ScriptCommands.digest(command[1])
         if let digest {
             if let source = router.scriptCache.source(of: digest) { return source }
-            guard let found = session.scriptState.found[digest] else {
-                lookUp(digest, for: command)
+            guard let found = self.found[digest] else {
+                lookUp(digest, for: command, enqueue)
                 return nil
             }
             if let found { return found }
         }
         router.statistics.count(.other, CommandResult(.invalidRequest))
-        session.reply { $0.error("NOSCRIPT", "No matching script. Please use EVAL.") }
+        pipeline.reply { $0.error("NOSCRIPT", "No matching script. Please use EVAL.") }
         return nil
     }
 
-    private func lookUp(_ digest: Bytes, for command: ParsedCommand) {
-        guard replies.ring.isEmpty || session.transaction.isPlanning else {
-            return session.postpone(command, .waitingForEarlier)
+    private func lookUp(
+        _ digest: Bytes, for command: ParsedCommand, _ enqueue: (QueuedCommand) -> Void
+    ) {
+        guard pipeline.replies.ring.isEmpty || transaction.isPlanning else {
+            return pipeline.postpone(command, .waitingForEarlier)
         }
-        session.postpone(command, .waitingForTable)
+        pipeline.postpone(command, .waitingForTable)
         var queued = QueuedCommand(lookingUp: digest)
-        queued.slot = session.openSlot(.scriptLookup)
-        programs.append(queued)
+        queued.slot = pipeline.openSlot(.scriptLookup)
+        enqueue(queued)
     }
 
     /// `reply`: a bulk string, nil or an error.
     func didLookUp(_ digest: Bytes, _ reply: Bytes, _ slot: UInt32) {
         let source = try? RESPReply(parsing: reply).bytes
         if let source { router.scriptCache.insert(source, for: digest) }
-        session.scriptState.found[digest] = .some(source)
-        session.finish(slot) { _ in }
-        session.proceed()
+        found[digest] = .some(source)
+        pipeline.finish(slot) { _ in }
+        pipeline.proceed()
     }
 
     func lookUpDidFail(_ error: DatabaseError, _ slot: UInt32) {
-        session.finish(slot) { _ in }
-        session.scriptState = State()
-        session.giveUp(error)
+        pipeline.finish(slot) { _ in }
+        found = [:]
+        pipeline.giveUp(error)
     }
 }

@@ -1,15 +1,15 @@
-// Has a leader evaluate one command on behalf of a barrier, which continues with the reply.
-
 import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
 
+/// Has a leader evaluate one command on behalf of a barrier, which continues with the reply.
+///
 /// The barrier must be the session's deferred command: it starts over if the key's shard has changed.
-struct StandaloneProgram: SessionComponent {
+final class StandaloneProgram {
     /// Gets the command's reply in RESP2, which may be an error too. A key that is a table gives `keyIsTable`.
-    typealias Completion = (ClientSession, Result<Bytes, DatabaseError>) -> Void
+    typealias Completion = (Result<Bytes, DatabaseError>) -> Void
 
     struct Request {
         /// Argument 1 is its key.
@@ -20,28 +20,33 @@ struct StandaloneProgram: SessionComponent {
         var requiresPagedHash = false
     }
 
-    struct State {
-        fileprivate var running:
-            (request: Request, destination: Destination, completion: Completion)?
+    private let router: Router
+    private let pipeline: Pipeline
+    private let programSender: ProgramSender
+
+    @exclusivity(unchecked) private var running:
+        (request: Request, destination: Destination, completion: Completion)?
+
+    init(_ pipeline: Pipeline, _ programSender: ProgramSender) {
+        router = pipeline.router
+        (self.pipeline, self.programSender) = (pipeline, programSender)
     }
 
-    let session: ClientSession
-
     func isWaiting(for destination: Destination) -> Bool {
-        destination.part == ProgramSender.part && session.standaloneState.running != nil
+        destination.part == ProgramSender.part && running != nil
     }
 
     /// For when all slots are dropped.
-    func reset() { session.standaloneState = State() }
+    func reset() { running = nil }
 
     func run(_ request: Request, slot: UInt32, _ completion: @escaping Completion) {
-        let destination = Destination(session.client, slot, ProgramSender.part)
-        session.standaloneState.running = (request, destination, completion)
+        let destination = pipeline.destination(slot, ProgramSender.part)
+        running = (request, destination, completion)
         send()
     }
 
     private func send() {
-        let (request, destination, _) = session.standaloneState.running!
+        let (request, destination, _) = running!
         var program = Program(version: .two)
         program.isTransaction = true
         program.requiresPagedHash = request.requiresPagedHash
@@ -58,7 +63,7 @@ struct StandaloneProgram: SessionComponent {
     }
 
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        if answer.error == .staleEpoch { return session.startOver() }
+        if answer.error == .staleEpoch { return pipeline.startOver() }
         do throws(DatabaseError) {
             if let error = answer.databaseError { throw error }
             let result = try ProgramResult(answer.payload)
@@ -74,19 +79,19 @@ struct StandaloneProgram: SessionComponent {
     }
 
     private func resolveClaim(of table: TableID, _ destination: Destination) {
-        programSender.resolveClaim(of: table, for: destination) { session, claim in
+        programSender.resolveClaim(of: table, for: destination) { [unowned self] claim in
             switch claim {
-            case .table: session.standalone.end(.failure(.keyIsTable))
-            case .dropped where session.programSender.mayRetry(destination):
-                session.standalone.send()
-            case .dropped: session.standalone.end(.failure(.tableIsBeingDropped))
-            case .unknown(let error): session.standalone.end(.failure(error))
+            case .table: end(.failure(.keyIsTable))
+            case .dropped where programSender.mayRetry(destination):
+                send()
+            case .dropped: end(.failure(.tableIsBeingDropped))
+            case .unknown(let error): end(.failure(error))
             }
         }
     }
 
     private func end(_ result: Result<Bytes, DatabaseError>) {
         programSender.forgetClaim()
-        session.standaloneState.running.take()!.completion(session, result)
+        running.take()!.completion(result)
     }
 }

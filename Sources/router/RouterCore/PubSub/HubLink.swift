@@ -67,13 +67,13 @@ final class HubLink {
 
     // MARK: Requests
 
-    /// `completion` never runs during this call. It may not run at all if `session` closes, except for a publication.
+    /// `completion` never runs during this call. It may not run at all if `pipeline` closes, except for a publication.
     func submit(
-        _ request: HubRequest, of session: ClientSession?,
+        _ request: HubRequest, of pipeline: Pipeline?,
         completion: @escaping (HubResult) -> Void
     ) {
         let call = HubCall(
-            request, of: session, now: now, timeout: requestDeadline, completion: completion)
+            request, of: pipeline, now: now, timeout: requestDeadline, completion: completion)
         do throws(DatabaseError) {
             try request.checkSizes()
             guard queue.append(call) else { throw Self.queueFull }

@@ -14,14 +14,14 @@ final class HubCall {
     let deadline: Instant
     let weight: Int
     let completion: (HubResult) -> Void
-    private weak var session: ClientSession?
+    private weak var pipeline: Pipeline?
 
     init(
-        _ request: HubRequest, of session: ClientSession?, now: Instant, timeout: Nanoseconds,
+        _ request: HubRequest, of pipeline: Pipeline?, now: Instant, timeout: Nanoseconds,
         completion: @escaping (HubResult) -> Void
     ) {
         self.request = request
-        self.session = session
+        self.pipeline = pipeline
         (submitted, deadline) = (now, now + timeout)
         self.completion = completion
         weight = request.byteCount + Self.overheadBytes
@@ -37,7 +37,7 @@ final class HubCall {
     }
 
     /// Its client has left, and another one may have that number. A message is published all the same.
-    var isObsolete: Bool { !isPublication && (session?.isClosed ?? true) }
+    var isObsolete: Bool { !isPublication && (pipeline?.isClosed ?? true) }
 }
 
 /// Publications keep their order. Other requests may overtake them, because those run alone on their connection.

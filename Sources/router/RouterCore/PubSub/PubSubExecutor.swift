@@ -1,36 +1,44 @@
-// Runs the pub/sub commands of one connection.
-
 import KVBase
 import PubSubCore
 import RESP
 import RedisCommands
 import SecurityCore
 
-struct PubSubExecutor: SessionComponent {
-    struct State {
-        /// As the client was last told. It outlasts the loss of the hub, until the connection closes.
-        fileprivate var isSubscribed = false
-    }
-
+/// Runs the pub/sub commands of one connection.
+final class PubSubExecutor {
     private static let allowedWhileSubscribed: Set = [
         "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ssubscribe", "sunsubscribe",
         "ping", "quit", "reset",
     ]
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let pushes: PushWriter
+
+    /// This is what the client was last told. It outlasts the loss of the hub, until the connection closes.
+    @exclusivity(unchecked) private(set) var isSubscribed = false
+
+    init(
+        _ connection: Connection, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ pushes: PushWriter
+    ) {
+        router = pipeline.router
+        (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
+        self.pushes = pushes
+    }
 
     // MARK: Subscribed mode
 
-    var isSubscribed: Bool { session.pubSubState.isSubscribed }
-
     /// RESP2 cannot tell messages from replies, so it allows only commands whose replies look like messages.
-    var isRestricted: Bool { isSubscribed && session.version == .two }
+    var isRestricted: Bool { isSubscribed && pipeline.version == .two }
 
     /// Call if `isRestricted`. False after an error reply.
     func admits(_ id: CommandID) -> Bool {
         let name = id.definition.spec.name
         if Self.allowedWhileSubscribed.contains(name) { return true }
-        session.reply(
+        pipeline.reply(
             DatabaseError(
                 .invalidRequest,
                 "Can't execute '\(name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT /"
@@ -40,7 +48,7 @@ struct PubSubExecutor: SessionComponent {
 
     /// The reply to PING if `isRestricted`.
     func pong(_ command: ParsedCommand) {
-        session.reply { writer in
+        pipeline.reply { writer in
             writer.array(count: 2)
             writer.bulk("pong")
             writer.bulk(command.count > 1 ? command[1] : .noBytes)
@@ -49,39 +57,42 @@ struct PubSubExecutor: SessionComponent {
 
     /// Ends all subscriptions without confirming that.
     func reset() {
-        router.subscribers.removeAll(of: session.client)
-        session.pubSubState = State()
+        router.subscribers.removeAll(of: pipeline.client)
+        isSubscribed = false
     }
 
     func count(_ kind: SubscriptionKind) -> Int {
-        router.subscribers.count(of: session.client, kind)
+        router.subscribers.count(of: pipeline.client, kind)
     }
 
     // MARK: Publishing
 
     func publish(_ command: ParsedCommand, isSharded: Bool) {
-        invariant(!session.transaction.isPlanning, "a transaction publishes after its commit")
+        invariant(!transaction.isPlanning, "a transaction publishes after its commit")
         // Receivers must find the effects of earlier commands. A publication in flight has waited for them already.
-        if !replies.ring.isEmpty {
-            let last = commandID(replies.ring.head &+ UInt32(replies.ring.count - 1))
+        if !pipeline.replies.ring.isEmpty {
+            let last = pipeline.commandID(
+                pipeline.replies.ring.head &+ UInt32(pipeline.replies.ring.count - 1))
             guard last == .publish || last == .shardPublish else {
-                return session.postpone(command, .waitingForEarlier)
+                return pipeline.postpone(command, .waitingForEarlier)
             }
         }
-        if let late = session.lateAnswer(since: router.hub.outage) { return session.reply(late) }
+        if let late = pipeline.timeoutError(since: router.hub.outage) {
+            return pipeline.reply(late)
+        }
         publish(
             command.bytes(2), to: command.bytes(1), isSharded: isSharded,
-            slot: session.openSlot(isSharded ? .shardPublish : .publish))
+            slot: pipeline.openSlot(isSharded ? .shardPublish : .publish))
     }
 
     func publish(_ message: Bytes, to channel: Bytes, isSharded: Bool, slot: UInt32) {
-        let destination = Destination(session.client, slot, 0)
-        router.publish(message, to: channel, isSharded: isSharded) { [weak session] result in
-            guard let session, session.isWaiting(for: destination) else { return }
+        let destination = pipeline.destination(slot, 0)
+        router.publish(message, to: channel, isSharded: isSharded) { [weak self] result in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
             switch result {
             case .success(let count):
-                session.pubSub.succeed(destination.slot) { $0.integer(Int64(count)) }
-            case .failure(let error): session.pubSub.fail(destination.slot, error)
+                succeed(destination.slot) { $0.integer(Int64(count)) }
+            case .failure(let error): fail(destination.slot, error)
             }
         }
     }
@@ -90,7 +101,7 @@ struct PubSubExecutor: SessionComponent {
 
     func subscribe(_ command: ParsedCommand, _ kind: SubscriptionKind) {
         let names = command.names.map(command.bytes)
-        ask(.subscribe(client: session.client, kind, names)) { executor, slot, _ in
+        ask(.subscribe(client: pipeline.client, kind, names)) { executor, slot, _ in
             executor.confirm(names, kind, isSubscribing: true, slot)
         }
     }
@@ -98,12 +109,12 @@ struct PubSubExecutor: SessionComponent {
     func unsubscribe(_ command: ParsedCommand, _ kind: SubscriptionKind) {
         let listed = command.names.map(command.bytes)
         guard count(kind) > 0 else {
-            return confirm(listed, kind, isSubscribing: false, session.openSlot(.other))
+            return confirm(listed, kind, isSubscribing: false, pipeline.openSlot(.other))
         }
-        ask(.unsubscribe(client: session.client, kind, listed)) { executor, slot, _ in
+        ask(.unsubscribe(client: pipeline.client, kind, listed)) { executor, slot, _ in
             let names =
                 listed.isEmpty
-                ? executor.router.subscribers.names(of: executor.session.client, kind) : listed
+                ? executor.router.subscribers.names(of: executor.pipeline.client, kind) : listed
             executor.confirm(names, kind, isSubscribing: false, slot)
         }
     }
@@ -126,25 +137,25 @@ struct PubSubExecutor: SessionComponent {
         pushes.release()
         for name in names {
             if isSubscribing {
-                router.subscribers.insert(name, kind, for: session.client)
+                router.subscribers.insert(name, kind, for: pipeline.client)
             } else {
-                router.subscribers.remove(name, kind, for: session.client)
+                router.subscribers.remove(name, kind, for: pipeline.client)
             }
             pushes.confirm(verb, name, count: remaining())
         }
         if names.isEmpty { pushes.confirm(verb, nil, count: remaining()) }
-        session.pubSubState.isSubscribed = router.subscribers.contains(session.client)
+        isSubscribed = router.subscribers.contains(pipeline.client)
         succeed(slot) { _ in }
     }
 
     // MARK: PUBSUB
 
     func listChannels(_ command: ParsedCommand, _ kind: SubscriptionKind) {
-        guard command.count <= 3 else { return session.refuseSubcommand(command) }
+        guard command.count <= 3 else { return pipeline.refuseSubcommand(command) }
         let pattern = command.count == 3 ? command.bytes(2) : Bytes("*".utf8)
         ask(.listNames(kind, pattern: pattern)) { executor, slot, result in
             var names: [Bytes] = []
-            if case .names(let all) = result { names = all.filter(executor.session.mayRead) }
+            if case .names(let all) = result { names = all.filter(executor.connection.mayRead) }
             executor.succeed(slot) { writer in
                 writer.array(count: names.count)
                 for name in names { writer.bulk(name) }
@@ -154,7 +165,7 @@ struct PubSubExecutor: SessionComponent {
 
     func countSubscribers(_ command: ParsedCommand, _ kind: SubscriptionKind) {
         let positions = 2..<command.count
-        guard positions.allSatisfy({ session.checkPermissions(.read, on: command[$0]) }) else {
+        guard positions.allSatisfy({ pipeline.checkPermissions(.read, on: command[$0]) }) else {
             return
         }
         let names = positions.map(command.bytes)
@@ -182,26 +193,28 @@ struct PubSubExecutor: SessionComponent {
     private func ask(
         _ request: HubRequest, then: @escaping (PubSubExecutor, UInt32, HubResult) -> Void
     ) {
-        if let late = session.lateAnswer(since: router.hub.outage) { return session.reply(late) }
-        session.beginBarrier()
-        let destination = Destination(session.client, session.openSlot(.other), 0)
-        router.hub.submit(request, of: session) { [weak session] result in
-            guard let session, session.isWaiting(for: destination) else { return }
+        if let late = pipeline.timeoutError(since: router.hub.outage) {
+            return pipeline.reply(late)
+        }
+        pipeline.beginBarrier()
+        let destination = pipeline.destination(pipeline.openSlot(.other), 0)
+        router.hub.submit(request, of: pipeline) { [weak self] result in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
             if case .failure(let error) = result {
-                return session.pubSub.fail(destination.slot, error)
+                return fail(destination.slot, error)
             }
-            then(session.pubSub, destination.slot, result)
+            then(self, destination.slot, result)
         }
     }
 
     private func succeed(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
-        session.count(.other, nil, slot: slot)
-        session.finish(slot, body)
+        pipeline.count(.other, nil, slot: slot)
+        pipeline.finish(slot, body)
     }
 
     private func fail(_ slot: UInt32, _ error: DatabaseError) {
-        session.count(.other, error.code, slot: slot)
-        session.finish(slot) { $0.error(error) }
+        pipeline.count(.other, error.code, slot: slot)
+        pipeline.finish(slot) { $0.error(error) }
     }
 }
 

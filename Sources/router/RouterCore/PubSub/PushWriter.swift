@@ -1,11 +1,11 @@
-// Writes messages and confirmations of subscriptions between a connection's replies.
-
 import KVBase
 import PubSubCore
 import RESP
 
+/// Writes messages and confirmations of subscriptions between a connection's replies.
+///
 /// A push has no reply slot. It is written at once, unless that could put it inside a reply.
-struct PushWriter: SessionComponent {
+final class PushWriter {
     struct Message {
         /// More than its RESP framing, and about the memory that it takes while held.
         private static let overheadBytes = 64
@@ -17,23 +17,28 @@ struct PushWriter: SessionComponent {
         var weight: Int { publication.byteCount + (pattern?.count ?? 0) + Self.overheadBytes }
     }
 
-    struct State {
-        /// Not encoded, because the command that they wait for may change the protocol version.
-        fileprivate var held: [Message] = []
-        fileprivate var heldWeight = 0
-    }
+    private let router: Router
+    private let connection: Connection
+    private let pipeline: Pipeline
 
-    let session: ClientSession
+    /// Not encoded, because the command that they wait for may change the protocol version.
+    @exclusivity(unchecked) private var held: [Message] = []
+    @exclusivity(unchecked) private var heldWeight = 0
+
+    init(_ connection: Connection, _ pipeline: Pipeline) {
+        router = pipeline.router
+        (self.connection, self.pipeline) = (connection, pipeline)
+    }
 
     /// Messages and replies that the network has not accepted yet.
     var unreadBytes: Int {
-        session.transport.pendingWriteBytes + replies.readyBytes + session.pushState.heldWeight
+        connection.transport.pendingWriteBytes + pipeline.replies.readyBytes + heldWeight
     }
 
     /// Barriers such as EXEC and scans write their reply in parts. `ClientSession.resume` follows each of them.
     private var mayBeInsideReply: Bool {
-        !replies.ring.isEmpty
-            && (session.mode != .open && session.mode != .congested || scans.hasUnsentReply)
+        !pipeline.replies.ring.isEmpty
+            && (pipeline.mode != .open && pipeline.mode != .congested || pipeline.hasPartialReply)
     }
 
     func send(_ message: Message) {
@@ -41,23 +46,24 @@ struct PushWriter: SessionComponent {
             release()
             return write(message)
         }
-        session.pushState.held.append(message)
-        session.pushState.heldWeight += message.weight
+        held.append(message)
+        heldWeight += message.weight
     }
 
     /// Call when a wait of the session has ended.
-    func resume() { if !session.pushState.held.isEmpty, !mayBeInsideReply { release() } }
+    func resume() { if !held.isEmpty, !mayBeInsideReply { release() } }
 
     /// Writes the held messages. Call only between replies.
     func release() {
-        guard !session.pushState.held.isEmpty else { return }
-        for message in Swift.exchange(&session.pushState, with: State()).held { write(message) }
+        guard !held.isEmpty else { return }
+        heldWeight = 0
+        for message in exchange(&held, with: []) { write(message) }
     }
 
     /// Frees the output of a session that is being disconnected.
     func discard() {
-        session.pushState = State()
-        _ = replies.takeReady()
+        (held, heldWeight) = ([], 0)
+        _ = pipeline.replies.takeReady()
     }
 
     /// `count`: the subscriptions that remain. Call only between replies.
@@ -86,11 +92,11 @@ struct PushWriter: SessionComponent {
     }
 
     private func write(_ body: (inout RESPWriter) -> Void) {
-        guard replies.delivery != .on else { return session.writePart(body) }
+        guard pipeline.replies.delivery != .on else { return pipeline.writePart(body) }
         // CLIENT REPLY suppresses everything in the reply buffer, but does not apply to pushes.
-        var writer = RESPWriter(version: session.version)
+        var writer = RESPWriter(version: pipeline.version)
         body(&writer)
         router.statistics.sentBytes += UInt64(writer.count)
-        _ = session.transport.write(writer.take())
+        _ = connection.transport.write(writer.take())
     }
 }

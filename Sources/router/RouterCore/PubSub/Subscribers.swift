@@ -59,7 +59,7 @@ final class Subscribers {
             session.drain()
             // It may be blocked in a command, or not read its replies.
             router.host.schedule(after: router.settings.tuning.requestDeadline) { [weak session] in
-                if let session, !session.isClosed { session.disconnect() }
+                if let session, !session.pipeline.isClosed { session.pipeline.disconnect() }
             }
         }
     }
@@ -67,9 +67,11 @@ final class Subscribers {
     /// For a shutdown, which must not wait for clients to read messages.
     func disconnectBacklogged() {
         for session in sessions
-        where session.replies.ring.isEmpty && session.transport.pendingWriteBytes > 0 {
-            removeAll(of: session.client)
-            session.disconnect()
+        where session.pipeline.replies.ring.isEmpty
+            && session.connection.transport.pendingWriteBytes > 0
+        {
+            removeAll(of: session.pipeline.client)
+            session.pipeline.disconnect()
         }
     }
 
@@ -80,8 +82,9 @@ final class Subscribers {
             let push = PushWriter.Message(publication: publication, pattern: pattern)
             for subscriber in subscribers {
                 // Permissions are checked for each message, since they may have changed.
-                guard let session = router.clients[UInt32(subscriber)], session.mode != .closing,
-                    session.mayRead(publication.channel)
+                guard let session = router.clients[UInt32(subscriber)],
+                    session.pipeline.mode != .closing,
+                    session.connection.mayRead(publication.channel)
                 else { continue }
                 guard session.pushes.unreadBytes + push.weight <= Self.unreadBytesMax else {
                     evict(session)
@@ -107,10 +110,10 @@ final class Subscribers {
 
     private func evict(_ session: ClientSession) {
         router.statistics.slowSubscribers += 1
-        router.host.log(.outputLimitExceeded(Self.tooSlow, session.address))
-        removeAll(of: session.client)
+        router.host.log(.outputLimitExceeded(Self.tooSlow, session.connection.address))
+        removeAll(of: session.pipeline.client)
         session.pushes.discard()
-        session.disconnect()
+        session.pipeline.disconnect()
     }
 
     private static let tooSlow = DatabaseError(

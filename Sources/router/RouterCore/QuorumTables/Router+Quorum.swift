@@ -51,7 +51,7 @@ extension Router {
         for ending in current.endings {
             answeredKey = ending.key
             // One before it may have ended its client.
-            clients[ending.destination.client]?.quorum.receive(ending)
+            clients[ending.destination.client]?.responses.receive(ending)
             answeredKey = []
         }
     }

@@ -12,7 +12,7 @@ struct QuotaGate {
 
     /// A transaction is admitted or refused as a whole, at EXEC. After `.delay` the caller defers the command.
     mutating func admit(
-        _ command: ParsedCommand, in transaction: TransactionState, of account: Account?,
+        _ command: ParsedCommand, in transaction: ClientTransaction, of account: Account?,
         database: DatabaseID,
         hasPendingReplies: Bool, router: Router
     ) -> QuotaLimiter.Admission {

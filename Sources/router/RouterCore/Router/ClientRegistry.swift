@@ -26,15 +26,15 @@ public final class ClientRegistry {
     var all: [ClientSession] { sessions.compactMap { $0 } }
 
     func insert(_ session: ClientSession) {
-        while sessions.count <= Int(session.client) { sessions.append(nil) }
-        precondition(self[session.client] == nil)
-        sessions[Int(session.client)] = session
+        while sessions.count <= Int(session.pipeline.client) { sessions.append(nil) }
+        precondition(self[session.pipeline.client] == nil)
+        sessions[Int(session.pipeline.client)] = session
         count += 1
     }
 
     func remove(_ session: ClientSession) {
-        precondition(self[session.client] === session)
-        sessions[Int(session.client)] = nil
+        precondition(self[session.pipeline.client] === session)
+        sessions[Int(session.pipeline.client)] = nil
         count -= 1
         invariant(count > 0 || pendingLogins.count == 0 && inputBudget.total == InputBudget.Share())
     }
@@ -50,8 +50,12 @@ public final class ClientRegistry {
     var hasUnflushed: Bool { !unflushed.isEmpty }
     var hasResumable: Bool { !resumable.isEmpty }
 
-    func scheduleFlush(_ session: ClientSession) { unflushed.append(session) }
-    func scheduleResume(_ session: ClientSession) { resumable.append(session) }
+    func scheduleFlush(_ client: UInt32) {
+        if let session = self[client] { unflushed.append(session) }
+    }
+    func scheduleResume(_ client: UInt32) {
+        if let session = self[client] { resumable.append(session) }
+    }
 
     func resume() {
         guard hasResumable else { return }
@@ -67,26 +71,30 @@ public final class ClientRegistry {
 
     // MARK: Logins
 
-    func beginLogin(of session: ClientSession, now: Instant) {
+    func beginLogin(of client: UInt32, now: Instant) {
+        guard let session = self[client] else { return }
         pendingLogins.insert(
-            session, host: session.address.host, protectedUntil: now + LoginAllowance.gracePeriod)
+            session, host: session.connection.address.host,
+            protectedUntil: now + LoginAllowance.gracePeriod)
     }
 
-    func endLogin(of session: ClientSession) { pendingLogins.remove(session) }
+    func endLogin(of client: UInt32) {
+        if let session = self[client] { pendingLogins.remove(session) }
+    }
 
     func addressDidChange(of session: ClientSession) {
-        pendingLogins.move(session, to: session.address.host)
+        pendingLogins.move(session, to: session.connection.address.host)
     }
 
     /// Makes room for a client from `host` by closing an unauthenticated connection. False if none has to give way.
     func evictPendingLogin(for host: String, now: Instant) -> Bool {
         while let session = pendingLogins.evict(for: host, now: now) {
-            session.classifySilentClient()
-            guard session.authentication.isLoginPending else { continue }
-            session.noteRefusal(
+            session.authenticator.classifySilentClient()
+            guard session.connection.authentication.isLoginPending else { continue }
+            session.connection.recordRefusal(
                 .login,
                 "it had not authenticated, and its connection slot was needed for a new client")
-            session.disconnect()
+            session.pipeline.disconnect()
             return true
         }
         return false
@@ -101,7 +109,7 @@ public final class ClientRegistry {
 
     /// Reports the clients that requiring authentication would lock out.
     public func reportUnauthenticated() {
-        for session in sessions { session?.reportIfUnauthenticated() }
+        for session in sessions { session?.connection.reportIfUnauthenticated() }
     }
 
     // MARK: Load
@@ -119,13 +127,15 @@ public final class ClientRegistry {
                 .overloaded, "the buffered input of all clients exceeds clients.input-max")
             largest.router.host.log(
                 .inputBudgetExceeded(
-                    error, user: largest.userName, largest.address,
+                    error, user: largest.connection.userName, largest.connection.address,
                     bytes: largest.inputShare.unfinished))
             largest.discardInput(error)
         }
     }
 
-    var unreadBytes: Int { sessions.reduce(0) { $0 + ($1?.transport.pendingWriteBytes ?? 0) } }
+    var unreadBytes: Int {
+        sessions.reduce(0) { $0 + ($1?.connection.transport.pendingWriteBytes ?? 0) }
+    }
 
     func measureUnreadReplies() { isFullOfReplies = unreadBytes > FlowControl.totalUnreadBytesMax }
 

@@ -116,7 +116,9 @@ final class KeyCounter {
             var writer = ByteWriter()
             request.page.encode(into: &writer)
             let destination = Destination(
-                databases[index].client!, count.serial, count.walk.part(source: request.source))
+                client:
+                    databases[index].client!, slot: count.serial,
+                part: count.walk.part(source: request.source))
             let error = writer.bytes.withUnsafeBytes {
                 router.core.submit(
                     .list,

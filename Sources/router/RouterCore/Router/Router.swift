@@ -121,7 +121,7 @@ public final class Router {
         access = AccessPolicy(
             state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
         var judged: [Bytes: Account?] = [:]
-        for session in clients.all { session.accessDidChange(judged: &judged) }
+        for session in clients.all { session.authenticator.accessDidChange(judged: &judged) }
     }
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
@@ -158,21 +158,22 @@ public final class Router {
     public func openSession(on transport: any ClientTransport) -> ClientSession {
         statistics.acceptedClients += 1
         let session = ClientSession(
-            router: self, transport: transport, client: core.openClient(),
-            serial: statistics.acceptedClients)
+            Connection(
+                self, transport: transport, client: core.openClient(),
+                serial: statistics.acceptedClients))
         clients.insert(session)
-        session.classifySilentClient()
+        session.authenticator.classifySilentClient()
         return session
     }
 
     func sessionDidClose(_ session: ClientSession) {
-        if !session.replies.ring.isEmpty {
+        if !session.pipeline.replies.ring.isEmpty {
             tick()
             statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
         }
-        core.closeClient(session.client)
-        if quorum.pendingOperations > 0 { quorum.closeClient(session.client) }
-        subscribers.removeAll(of: session.client)
+        core.closeClient(session.pipeline.client)
+        if quorum.pendingOperations > 0 { quorum.closeClient(session.pipeline.client) }
+        subscribers.removeAll(of: session.pipeline.client)
         clients.remove(session)
     }
 
@@ -240,7 +241,7 @@ public final class Router {
         while !reader.isAtEnd {
             let cost = try RequestCost(from: &reader)
             guard let destination = core.destination(of: cost.token, sentTo: node) else { continue }
-            clients[destination.client]?.charge(cost, destination)
+            clients[destination.client]?.usage.charge(cost, destination)
         }
     }
 
@@ -293,7 +294,7 @@ public final class Router {
         answering = (node, submitted)
         defer { answering = nil }
         if let session = clients[destination.client] {
-            session.receive(destination, OperationAnswer(response))
+            session.responses.receiveFromNode(destination, OperationAnswer(response))
         } else {
             // It ignores the response if an earlier one has ended the client.
             keyCounter.receive(destination, OperationAnswer(response))
@@ -492,7 +493,7 @@ public final class Router {
 
     /// Passes all usage so far to the host.
     public func reportUsage() {
-        for session in clients.all { session.use(session.usage.table) }
+        for session in clients.all { session.usage.report() }
         flushUsage()
     }
 

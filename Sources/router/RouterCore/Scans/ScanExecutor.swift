@@ -1,5 +1,3 @@
-// Scans of a table or of all keys, page by page. A scan runs alone on its connection.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -27,32 +25,50 @@ private struct RunningScan {
     var unsent: (records: [ListedRecord], next: Int)?
 }
 
-struct ScanExecutor: SessionComponent {
-    struct State {
-        fileprivate var running: RunningScan?
-    }
-
+/// Scans a table or all keys, page by page. A scan runs alone on its connection.
+final class ScanExecutor {
     /// What one turn writes of a long reply, which bounds the wait of other clients.
     private static let replyPartBytes = 512 << 10
     /// The fixed cost of writing a record, expressed in bytes.
     private static let replyRecordBytes = 64
     private static let noRecord = ListedRecord(key: [], value: [], sequencer: .zero)
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let droppedTables: DroppedTables
+    private let replay: CommandReplay
 
-    var slot: UInt32? { session.scanState.running?.slot }
-    var walk: ListWalk? { session.scanState.running?.walk }
-    var hasUnsentReply: Bool { session.scanState.running?.unsent != nil }
+    private var running: RunningScan? {
+        didSet {
+            pipeline.scanSlot = running?.slot
+            pipeline.hasPartialReply = running?.unsent != nil
+        }
+    }
 
-    func reset() { session.scanState.running = nil }
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ droppedTables: DroppedTables, _ replay: CommandReplay
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
+        (self.usage, self.droppedTables, self.replay) = (usage, droppedTables, replay)
+    }
+
+    private var slot: UInt32? { running?.slot }
+    var walk: ListWalk? { running?.walk }
+
+    func reset() { running = nil }
 
     // MARK: Starting
 
     /// `table`: nil to scan the keys that the user may read.
     func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
-        let name = table ?? session.database.encodedTableName
-        let isRestricted = table == nil && !session.isFree
-        let prefix = isRestricted ? session.account?.rights.commonBeginning(of: .read) ?? [] : []
+        let name = table ?? keyspace.database.encodedTableName
+        let isRestricted = table == nil && !connection.isFree
+        let prefix = isRestricted ? connection.account?.rights.commonBeginning(of: .read) ?? [] : []
         var query = ListWalk.Query(table: name)
         let step: RunningScan.Step
         switch request.selection {
@@ -61,11 +77,11 @@ struct ScanExecutor: SessionComponent {
             query.bytesMax = ReplyLimits.bytesMax
             step = .replyAll
         case .matching(let pattern):
-            let search = KeySearch(pattern, in: session.database, within: prefix)
+            let search = KeySearch(pattern, in: keyspace.database, within: prefix)
             (query, step) = (search.query, .search(search))
         case .count where isRestricted:
             let search = KeySearch(
-                GlobPattern(Bytes("*".utf8)), in: session.database, within: prefix,
+                GlobPattern(Bytes("*".utf8)), in: keyspace.database, within: prefix,
                 isCountOnly: true)
             (query, step) = (search.query, .search(search))
         case .count: (query, step) = (router.countQuery(of: name), .replyCount)
@@ -80,7 +96,7 @@ struct ScanExecutor: SessionComponent {
                 preconditionFailure("internal error: a new scan page has nothing to request")
             }
             (query, step) = (
-                table == nil ? first.overKeys(of: session.database) : first, .page(page, options)
+                table == nil ? first.overKeys(of: keyspace.database) : first, .page(page, options)
             )
         case .range(let range):
             (query.from, query.isFromExclusive) = (range.from, range.isFromExclusive)
@@ -106,18 +122,18 @@ struct ScanExecutor: SessionComponent {
     private func begin(
         _ query: ListWalk.Query, _ step: RunningScan.Step, _ format: ScanReply, _ id: CommandID
     ) {
-        let slot = session.openSlot(id)
+        let slot = pipeline.openSlot(id)
         replay.runAlone()
-        session.scanState.running = RunningScan(
+        running = RunningScan(
             slot: slot, format: format, walk: ListWalk(query), step: step)
-        ask(session.scanState.running!.walk.start(router.core.map))
+        send(running!.walk.start(router.core.map))
         advance()
     }
 
     private func proceed(_ query: ListWalk.Query, then step: RunningScan.Step) {
-        session.scanState.running!.step = step
-        session.scanState.running!.walk = ListWalk(query, after: walk)
-        ask(session.scanState.running!.walk.start(router.core.map))
+        running!.step = step
+        running!.walk = ListWalk(query, after: walk)
+        send(running!.walk.start(router.core.map))
         advance()
     }
 
@@ -132,16 +148,16 @@ struct ScanExecutor: SessionComponent {
 
     // MARK: Pages
 
-    private func ask(_ requests: [ListWalk.Request]) {
+    private func send(_ requests: [ListWalk.Request]) {
         for request in requests {
             // The answer to the one before may have ended the walk.
-            guard let running = session.scanState.running else { return }
+            guard let running = self.running else { return }
             var writer = ByteWriter()
             request.page.encode(into: &writer)
-            let destination = Destination(
-                session.client, running.slot, running.walk.part(source: request.source))
+            let destination = pipeline.destination(
+                running.slot, running.walk.part(source: request.source))
             guard writer.count <= router.listRequestBytesMax else {
-                responses.receive(
+                pipeline.respond(
                     destination,
                     DatabaseError(
                         .tooLarge,
@@ -151,38 +167,41 @@ struct ScanExecutor: SessionComponent {
             }
             let route = ClusterMap.Route(table: request.table, location: request.location)
             if let page = request.ownersPage {
-                session.charge(route, isWrite: false, 0, destination, isQuorum: true)
+                usage.charge(route, isWrite: false, 0, destination, isQuorum: true)
                 if let error = router.submit(page, route, destination) {
-                    responses.receive(destination, error)
+                    pipeline.respond(destination, error)
                 }
                 continue
             }
             var flags: OperationFlags = running.walk.query.isQuorum ? .quorumRead : []
             if !running.walk.query.hasValues { flags.insert(.withoutValue) }
-            session.charge(route, isWrite: false, writer.count, destination)
+            usage.charge(route, isWrite: false, writer.count, destination)
             let error = writer.bytes.withUnsafeBytes { value in
                 router.core.submit(
                     .list, flags: flags, route: route,
                     key: .noBytes, value: value,
                     for: destination, now: router.now)
             }
-            if let error { responses.receive(destination, error) }
+            if let error { pipeline.respond(destination, error) }
         }
     }
 
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         guard walk?.source(ofPart: destination.part) != nil else { return }
         if answer.error == .staleEpoch {
-            guard let requests = session.scanState.running!.walk.restart(router.core.map) else {
+            guard let requests = running!.walk.restart(router.core.map) else {
                 return fail(
                     DatabaseError(.unavailable, "the table's shards keep changing: try again"))
             }
-            if requests.isEmpty, router.core.map.tables[replies[destination.slot].table] == nil {
+            if requests.isEmpty,
+                router.core.map.tables[pipeline.replies[destination.slot].table] == nil
+            {
                 let part = walk!.part(source: 0)
                 return droppedTables.reportMissingIfNameIsFree(
-                    Destination(session.client, destination.slot, part))
+                    pipeline.destination(destination.slot, part)
+                ) { [weak self] in self?.advance() }
             }
-            ask(requests)
+            send(requests)
             return advance()
         }
         if let error = answer.databaseError { return fail(error) }
@@ -196,23 +215,23 @@ struct ScanExecutor: SessionComponent {
 
     func receive(_ destination: Destination, _ page: ListPage) {
         guard let source = walk?.source(ofPart: destination.part) else { return }
-        session.charge(page, of: session.scanState.running!.walk.shards(of: source))
-        ask(session.scanState.running!.walk.receive(source: source, page, router.core.map))
+        usage.charge(page, of: running!.walk.shards(of: source))
+        send(running!.walk.receive(source: source, page, router.core.map))
         advance()
     }
 
     private func fail(_ error: DatabaseError) {
-        let slot = session.scanState.running!.slot
-        session.count(.list, error.code, slot: slot)
-        session.finish(slot) { $0.error(error) }
+        let slot = running!.slot
+        pipeline.count(.list, error.code, slot: slot)
+        pipeline.finish(slot) { $0.error(error) }
     }
 
     // MARK: Steps
 
     /// Takes the next step if no page is outstanding.
-    func advance() {
-        guard session.scanState.running?.walk.asked == 0,
-            let step = session.scanState.running!.step.take()
+    private func advance() {
+        guard running?.walk.asked == 0,
+            let step = running!.step.take()
         else { return }
         switch consume step {
         case .replyAll: replyAll()
@@ -236,13 +255,11 @@ struct ScanExecutor: SessionComponent {
         }
     }
 
-    private var isOfKeys: Bool {
-        session.scanState.running!.walk.query.table == session.database.encodedTableName
-    }
+    private var isOfKeys: Bool { running!.walk.query.table == keyspace.database.encodedTableName }
 
     /// The only keys are then the tables of the map.
     private var lacksTableOfNames: Bool {
-        isOfKeys && session.database.hasTables && keyRoute(.noBytes) == nil
+        isOfKeys && keyspace.database.hasTables && keyspace.keyRoute(.noBytes) == nil
     }
 
     private var found: (records: [ListedRecord], hasMore: Bool) {
@@ -251,23 +268,24 @@ struct ScanExecutor: SessionComponent {
     }
 
     private func isHidden(_ key: ListedRecord) -> Bool {
-        router.core.isGone(key) || !session.mayRead(key.key)
+        router.core.isGone(key) || !connection.mayRead(key.key)
     }
 
     private func continuePage(_ page: inout ScanPage, _ options: ScanOptions) {
         let (records, hasMore) = found
-        if isOfKeys, !session.isFree {
+        if isOfKeys, !connection.isFree {
             page.receive(
                 records, hasMore: hasMore,
-                prefixes: session.account?.rights.prefixes(of: .read) ?? [],
-                isVisible: session.mayRead)
+                prefixes: connection.account?.rights.prefixes(of: .read) ?? [],
+                isVisible: connection.mayRead)
         } else {
             page.receive(records, hasMore: hasMore)
         }
         switch page.next(&router.cursors) {
         case .ask(let query):
             proceed(
-                isOfKeys ? query.overKeys(of: session.database) : query, then: .page(page, options))
+                isOfKeys ? query.overKeys(of: keyspace.database) : query, then: .page(page, options)
+            )
         case .answer(var records, let cursor):
             if isOfKeys {
                 records.removeAll { isHidden($0) || !options.matchesType($0.kind) }
@@ -305,7 +323,7 @@ struct ScanExecutor: SessionComponent {
             let last = records.last?.key
             records.removeAll(where: isHidden)
             // The user may be allowed to read only a few keys, further on.
-            if records.isEmpty, hasMore, !session.isFree, let last {
+            if records.isEmpty, hasMore, !connection.isFree, let last {
                 var next = walk!.query
                 (next.from, next.isFromExclusive) = (last, true)
                 return proceed(next, then: .sample(sample))
@@ -325,16 +343,7 @@ struct ScanExecutor: SessionComponent {
         }
     }
 
-    /// Draws from the fields of an inline hash.
-    func sample(_ count: Int, of fields: [ListedRecord]) throws(DatabaseError) -> [ListedRecord] {
-        var sample = RecordSample(
-            count, of: [], nil, hasValues: true, limit: ReplyLimits.recordsMax, &router.generator)
-        let chosen = sample.receive(fields, &router.generator)!
-        guard chosen.byteCount <= ReplyLimits.bytesMax else { throw Self.sampleTooLarge }
-        return chosen
-    }
-
-    private static let sampleTooLarge = DatabaseError(
+    static let sampleTooLarge = DatabaseError(
         .tooLarge, "reply too large: the selected records exceed \(ReplyLimits.bytesMax >> 20) MiB")
 
     // MARK: Replies
@@ -346,28 +355,28 @@ struct ScanExecutor: SessionComponent {
     }
 
     private func end(_ write: (ScanReply, inout RESPWriter) -> Void) {
-        let (slot, format) = (session.scanState.running!.slot, session.scanState.running!.format)
-        session.count(.list, nil, slot: slot)
-        session.finish(slot) { write(format, &$0) }
+        let (slot, format) = (running!.slot, running!.format)
+        pipeline.count(.list, nil, slot: slot)
+        pipeline.finish(slot) { write(format, &$0) }
     }
 
     private func replyAll() {
         guard !walk!.hasMore else { return fail(.recordsTooLarge) }
-        let (slot, format) = (session.scanState.running!.slot, session.scanState.running!.format)
-        guard replies.ring.isHead(slot) else { return end(walk!.records) }
-        session.count(.list, nil, slot: slot)
+        let (slot, format) = (running!.slot, running!.format)
+        guard pipeline.replies.ring.isHead(slot) else { return end(walk!.records) }
+        pipeline.count(.list, nil, slot: slot)
         let summary = ScanSummary(count: walk!.records.count)
-        session.writePart { format.header(summary, &$0) }
+        pipeline.writePart { format.header(summary, &$0) }
         // No other reference remains, so records can be freed in place.
-        session.scanState.running!.unsent = (session.scanState.running!.walk.takeRecords(), 0)
+        running!.unsent = (running!.walk.takeRecords(), 0)
         writeNextPart()
     }
 
     private func writeNextPart() {
-        guard !session.isClosed, let slot, var unsent = session.scanState.running!.unsent.take()
+        guard !pipeline.isClosed, let slot, var unsent = running!.unsent.take()
         else { return }
-        let format = session.scanState.running!.format
-        session.writePart { writer in
+        let format = running!.format
+        pipeline.writePart { writer in
             var byteCount = 0
             while unsent.next < unsent.records.count, byteCount < Self.replyPartBytes {
                 let record = unsent.records[unsent.next]
@@ -378,15 +387,15 @@ struct ScanExecutor: SessionComponent {
                 unsent.next += 1
             }
         }
-        guard unsent.next < unsent.records.count else { return session.finish(slot) { _ in } }
-        session.scanState.running!.unsent = unsent
+        guard unsent.next < unsent.records.count else { return pipeline.finish(slot) { _ in } }
+        running!.unsent = unsent
     }
 
     /// Call at the end of a turn that wrote a part. A timer set by the previous timer could run in the same turn.
     func scheduleNextPart() {
-        router.host.schedule(after: .zero) { [weak session] in
-            session?.router.tick()
-            session?.scans.writeNextPart()
+        router.host.schedule(after: .zero) { [weak self] in
+            self?.router.tick()
+            self?.writeNextPart()
         }
     }
 }

@@ -1,12 +1,11 @@
-// SELECT, FLUSHDB and FLUSHALL, and the rules that keep atomic requests within one database and hash slot.
-
 import KVBase
 import RESP
 import RedisCommands
 import SecurityCore
 import ShardCore
 
-struct DatabaseCommands: SessionComponent {
+/// Runs SELECT, FLUSHDB and FLUSHALL, and keeps atomic requests within one database and hash slot.
+final class DatabaseCommands {
     static let definitions: [CommandDefinition] = [
         .init(
             name: "select", arity: 2, group: .connection, access: .nothing, form: "index",
@@ -17,7 +16,7 @@ struct DatabaseCommands: SessionComponent {
             form: "[ASYNC|SYNC]",
             summary: "delete the keys of the selected database, except tables",
             traits: CommandTraits(operationClass: .table)
-        ) { $0.databases.flush([$0.database], $1) },
+        ) { $0.databases.flush([$0.keyspace.database], $1) },
         .init(
             name: "flushall", arity: -1, group: .server, access: .everywhere(.drop),
             isBarrier: true,
@@ -34,13 +33,29 @@ struct DatabaseCommands: SessionComponent {
     private static let moveTimeout = Nanoseconds.seconds(60)
     private static let retryDelay = Nanoseconds.milliseconds(100)
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let controllerRequests: ControllerRequests
+    private let tableWaiter: TableWaiter
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline, _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
+        (self.pipeline, self.controllerRequests) = (pipeline, controllerRequests)
+        self.tableWaiter = tableWaiter
+    }
 
     /// Throws below format version 6. False if the command waits until the version is known.
     func areAvailable(for command: ParsedCommand) throws(DatabaseError) -> Bool {
         if router.level >= .databases { return true }
-        guard router.knowsLevel || session.isMapConfirmed else {
-            session.confirmMap(command)
+        guard router.knowsLevel || pipeline.isMapConfirmed else {
+            tableWaiter.confirmMap(command)
             return false
         }
         throw DatabaseError(
@@ -52,24 +67,24 @@ struct DatabaseCommands: SessionComponent {
     // MARK: Selecting
 
     func selectsAnother(_ command: ParsedCommand, _ id: CommandID) -> Bool {
-        id == Self.selectID && (try? command.database(1)) ?? session.database != session.database
+        id == Self.selectID && (try? command.database(1)) ?? keyspace.database != keyspace.database
     }
 
     private func select(_ command: ParsedCommand) {
         do throws(DatabaseError) {
             let database = try command.database(1)
-            if database != session.database {
-                guard replies.ring.isEmpty else {
-                    return session.postpone(command, .waitingForEarlier)
+            if database != keyspace.database {
+                guard pipeline.replies.ring.isEmpty else {
+                    return pipeline.postpone(command, .waitingForEarlier)
                 }
                 // Waiting for the format version could time out, and leave later commands in the wrong database.
                 if router.knowsLevel, try !areAvailable(for: command) { return }
-                session.database = database
+                keyspace.database = database
             }
-            if database == .zero { session.profile.tableProbe.didSelectDatabaseZero() }
-            session.reply { $0.ok() }
+            if database == .zero { connection.profile.tableProbe.didSelectDatabaseZero() }
+            pipeline.reply { $0.ok() }
         } catch {
-            session.reply(error)
+            pipeline.reply(error)
         }
     }
 
@@ -78,32 +93,26 @@ struct DatabaseCommands: SessionComponent {
     /// False after an error reply.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil,
-            isSharded
+            keyspace.isSharded
         else { return true }
         return admits(Self.slots(of: command, id))
     }
 
     /// For EXEC. False after an error reply, which ends the transaction.
     func admitsTransaction() -> Bool {
-        let watched = session.transaction.watched
-        guard watched.allSatisfy({ $0.database == session.database }) else {
-            session.reject(Self.spansDatabases)
+        let watched = transaction.watched
+        guard watched.allSatisfy({ $0.database == keyspace.database }) else {
+            pipeline.reject(Self.spansDatabases)
             return false
         }
-        guard isSharded else { return true }
+        guard keyspace.isSharded else { return true }
         var slots = watched.map { $0.name.withUnsafeBytes(HashSlot.of) }
-        CommandReader.read(session.transaction.commands) { command in
+        CommandReader.read(transaction.commands) { command in
             if let id = CommandTable.find(command) { slots += Self.slots(of: command, id) }
         }
         if admits(slots) { return true }
-        session.transaction.reset()
+        transaction.reset()
         return false
-    }
-
-    /// A command on a database that the map lacks runs again once the map is current.
-    var isSharded: Bool {
-        !session.database.hasTables
-            && router.core.map.table(of: session.database)?.table.partitioning.usesSlots == true
     }
 
     private static func slots(of command: ParsedCommand, _ id: CommandID) -> [UInt16] {
@@ -115,10 +124,10 @@ struct DatabaseCommands: SessionComponent {
     private func admits(_ slots: [UInt16]) -> Bool {
         if slots.allSatisfy({ $0 == slots[0] }) { return true }
         router.statistics.count(.other, CommandResult(.invalidRequest))
-        session.reply {
+        pipeline.reply {
             $0.error(
                 "CROSSSLOT",
-                "Keys in request don't hash to the same slot; database \(session.database) is sharded,"
+                "Keys in request don't hash to the same slot; database \(keyspace.database) is sharded,"
                     + " so give them the same hash tag, as in cart:{7} and total:{7}")
         }
         return false
@@ -131,31 +140,32 @@ struct DatabaseCommands: SessionComponent {
             command.count == 1
                 || command.count == 2
                     && (command.argument(1, is: "ASYNC") || command.argument(1, is: "SYNC"))
-        else { return session.refuseSyntax() }
+        else { return pipeline.refuseSyntax() }
         do throws(DatabaseError) {
             guard try areAvailable(for: command) else { return }
         } catch {
-            return session.reply(error)
+            return pipeline.reply(error)
         }
         let existing = wanted.filter { router.core.map.table(of: $0) != nil }
-        guard existing.count == wanted.count || session.isMapConfirmed else {
-            return session.confirmMap(command, deletesData: true)
+        guard existing.count == wanted.count || pipeline.isMapConfirmed else {
+            return tableWaiter.confirmMap(command, deletesData: true)
         }
-        guard !existing.isEmpty else { return session.reply { $0.ok() } }
-        if let late = session.lateForControllers { return session.reply(late) }
-        let slot = session.openSlot(CommandTable.find(command)!)
-        session.beginBarrier()
-        flushFirst(of: existing[...], Destination(session.client, slot, 0))
+        guard !existing.isEmpty else { return pipeline.reply { $0.ok() } }
+        if let late = pipeline.controllerTimeoutError { return pipeline.reply(late) }
+        let slot = pipeline.openSlot(CommandTable.find(command)!)
+        pipeline.beginBarrier()
+        flushFirst(of: existing[...], pipeline.destination(slot, 0))
     }
 
     private func flushFirst(of remaining: ArraySlice<DatabaseID>, _ destination: Destination) {
         guard let database = remaining.first else {
-            session.count(.table, nil, slot: destination.slot)
-            return session.finish(destination.slot) { $0.ok() }
+            pipeline.count(.table, nil, slot: destination.slot)
+            return pipeline.finish(destination.slot) { $0.ok() }
         }
         let sentAt = router.now
         controllerRequests.send(.flush(database), needing: .drop, for: destination) {
-            $0.databases.didFlushFirst(of: remaining, destination, sentAt: sentAt, $1)
+            [unowned self] in
+            didFlushFirst(of: remaining, destination, sentAt: sentAt, $0)
         }
     }
 
@@ -165,35 +175,35 @@ struct DatabaseCommands: SessionComponent {
     ) {
         guard let error else { return flushFirst(of: remaining.dropFirst(), destination) }
         guard error.code == .refused,
-            router.now - replies[destination.slot].opened < Self.moveTimeout
+            router.now - pipeline.replies[destination.slot].opened < Self.moveTimeout
         else { return fail(remaining, destination, error) }
         // The controller ends a long wait as soon as no shard is moving, and the next move may begin soon.
         let delay = router.now - sentAt < Self.retryDelay ? Self.retryDelay : .zero
-        router.host.schedule(after: delay) { [weak session] in
-            guard let session, session.isWaiting(for: destination) else { return }
-            session.router.tick()
+        router.host.schedule(after: delay) { [weak self] in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
+            router.tick()
             // Another attempt could delete keys that were written after the client gave up.
-            guard !session.hasInputEnded else {
-                return session.databases.fail(remaining, destination, error)
-            }
-            session.databases.flushFirst(of: remaining, destination)
+            guard !pipeline.hasInputEnded else { return fail(remaining, destination, error) }
+            flushFirst(of: remaining, destination)
         }
     }
 
     private func fail(
         _ remaining: ArraySlice<DatabaseID>, _ destination: Destination, _ error: DatabaseError
     ) {
-        if remaining.startIndex == 0, error.code != .unknownOutcome, !session.hasEverywhere(.drop) {
-            let name = commandID(destination.slot).spec.name
-            return session.refuse(.command(name), in: destination.slot)
+        if remaining.startIndex == 0, error.code != .unknownOutcome,
+            !connection.hasEverywhere(.drop)
+        {
+            let name = pipeline.commandID(destination.slot).spec.name
+            return pipeline.refuse(.command(name), in: destination.slot)
         }
-        var failure = session.failure(ofRequest: error)
+        var failure = pipeline.failure(ofRequest: error)
         if remaining.startIndex > 0 {
             failure = DatabaseError(
                 .unknownOutcome, failure.message + "; lower databases were flushed")
         }
-        session.count(.table, failure.code, slot: destination.slot)
-        session.finish(destination.slot) {
+        pipeline.count(.table, failure.code, slot: destination.slot)
+        pipeline.finish(destination.slot) {
             $0.error(
                 DatabaseError(failure.code, "database \(remaining.first!): \(failure.message)"))
         }

@@ -1,19 +1,30 @@
-// Lets KV.CREATE, KV.DESCRIBE and KV.DROP treat a paged hash of database 0 as the table that it was in release 0.3.
-
 import KVBase
 import RESP
 import SecurityCore
 import ShardCore
 
+/// Lets KV.CREATE, KV.DESCRIBE and KV.DROP treat a paged hash of database 0 as the table that it was in release 0.3.
+///
 /// That release converted a large hash only if its key was a valid table name and had no TTL, so the same holds here.
-struct PagedHashTables: SessionComponent {
+final class PagedHashTables {
     /// Gets nil if there is such a hash, and otherwise the error for the client.
-    typealias Completion = (ClientSession, DatabaseError?) -> Void
+    typealias Completion = (DatabaseError?) -> Void
 
-    let session: ClientSession
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let evaluation: EvaluationPolicy
+    private let standalone: StandaloneProgram
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ evaluation: EvaluationPolicy,
+        _ standalone: StandaloneProgram
+    ) {
+        (self.connection, self.keyspace, self.evaluation) = (connection, keyspace, evaluation)
+        self.standalone = standalone
+    }
 
     func mayExist(_ name: UnsafeRawBufferPointer) -> Bool {
-        session.database.hasTables && evaluation.takesHashes && Limits.isValidTableName(name)
+        keyspace.database.hasTables && evaluation.takesHashes && Limits.isValidTableName(name)
     }
 
     /// For the deferred barrier in `slot`, which fails with `refusal` if there is no such hash.
@@ -21,7 +32,7 @@ struct PagedHashTables: SessionComponent {
         _ name: Bytes, slot: UInt32, otherwise refusal: DatabaseError,
         _ completion: @escaping Completion
     ) {
-        guard name.withUnsafeBytes(mayExist) else { return completion(session, refusal) }
+        guard name.withUnsafeBytes(mayExist) else { return completion(refusal) }
         run("PTTL", on: name, isWrite: false, expecting: -1, slot, refusal, completion)
     }
 
@@ -30,12 +41,12 @@ struct PagedHashTables: SessionComponent {
         _ name: Bytes, slot: UInt32, otherwise refusal: DatabaseError,
         _ completion: @escaping Completion
     ) {
-        find(name, slot: slot, otherwise: refusal) { session, error in
-            if let error { return completion(session, error) }
-            guard name.withUnsafeBytes({ session.denial(of: .drop, on: $0) == nil }) else {
-                return completion(session, .permissionWithdrawn)
+        find(name, slot: slot, otherwise: refusal) { [unowned self] error in
+            if let error { return completion(error) }
+            guard name.withUnsafeBytes({ connection.denial(of: .drop, on: $0) == nil }) else {
+                return completion(.permissionWithdrawn)
             }
-            session.pagedHashTables.run(
+            run(
                 "DEL", on: name, isWrite: true, expecting: 1, slot, refusal, completion)
         }
     }
@@ -47,13 +58,13 @@ struct PagedHashTables: SessionComponent {
         let request = StandaloneProgram.Request(
             command: [Bytes(command.utf8), name], database: .zero, isWrite: isWrite,
             requiresPagedHash: true)
-        standalone.run(request, slot: slot) { session, result in
+        standalone.run(request, slot: slot) { result in
             switch result {
             case .success(let reply):
                 let isExpected = (try? RESPReply(parsing: reply)) == .integer(expected)
-                completion(session, isExpected ? nil : refusal)
+                completion(isExpected ? nil : refusal)
             case .failure(let error):
-                completion(session, [.refused, .wrongKind].contains(error.code) ? refusal : error)
+                completion([.refused, .wrongKind].contains(error.code) ? refusal : error)
             }
         }
     }

@@ -6,7 +6,7 @@ struct ClientProfile {
     /// A name may be as long as a command, and usage reports and the slow log hold hundreds of them.
     private static let shortNameBytesMax = 128
 
-    /// Set by `ClientSession.rename`, since usage is attributed to it.
+    /// Set by `UsageRecorder.rename`, since usage is attributed to it.
     var name: Bytes = []
     var libraryName: Bytes = []
     var libraryVersion: Bytes = []

@@ -1,97 +1,118 @@
-// One client connection: bytes in, replies out in the order of the commands.
-
 import KVBase
 import RESP
 import RedisCommands
 import ShardCore
 
-/// Coordinates the parts of a connection, each of which owns its state.
+/// One client connection: reads its commands, and connects the parts that execute them.
 ///
-/// A data command opens a slot in `replies` and submits operations, whose responses arrive in any order. Commands on
-/// whole tables are barriers: they run alone.
+/// No part refers to the session. Each one gets the parts that it calls from `init`, and so depends only on those
+/// created before it. The one way up is `PipelineDelegate`. The session keeps all parts alive until it closes, so a
+/// completion that runs only while its slot is waiting may capture a part as `unowned`.
 public final class ClientSession {
-    typealias Mode = SessionLifecycle.Mode
-
-    /// The cycle ends when the session closes. An `unowned` reference would be counted at each use.
     let router: Router
-    let transport: any ClientTransport
-    /// Its number in `RequestRouter`, which reuses it.
-    let client: UInt32
-    /// Its number for CLIENT ID; never reused.
-    let serial: UInt64
-    let openedAt: Instant
+    let connection: Connection
+    let keyspace: Keyspace
+    let transaction = ClientTransaction()
+    let pipeline: Pipeline
+    let usage: UsageRecorder
+    let pushes: PushWriter
+    let pubSub: PubSubExecutor
+    let programs: ProgramExecutor
+    let databases: DatabaseCommands
+    let transactions: TransactionExecutor
+    let authenticator: Authenticator
+    let responses: ResponseHandler
+    private let evaluation: EvaluationPolicy
+    private let controllerRequests: ControllerRequests
+    private let tableWaiter: TableWaiter
+    private let replay: CommandReplay
+    private let scans: ScanExecutor
+    private let multiKey: MultiKeyExecutor
+    private let scripts: ScriptResolver
+    private let standalone: StandaloneProgram
+    private let evaluator: TransactionEvaluator
+    private let dispatcher: CommandDispatcher
+    private(set) lazy var infoCommands = InfoCommands(connection, transaction, pipeline)
+    private(set) lazy var memoryCommands = MemoryCommands(
+        keyspace, pipeline, scans, standalone, dispatcher)
+    private(set) lazy var tableCommands = TableCommands(
+        connection, keyspace, pipeline, controllerRequests, tableWaiter,
+        PagedHashTables(connection, keyspace, evaluation, standalone))
 
-    let replies = ReplyQueue()
     private var reader = CommandReader()
     // These never call back into the session, so accesses cannot overlap.
-    @exclusivity(unchecked) private var lifecycle: SessionLifecycle
     /// Follows the input in `reader`.
     @exclusivity(unchecked) private var heldInput = HeldInput()
-    @exclusivity(unchecked) private var flow = FlowControl()
     @exclusivity(unchecked) private var quotaGate = QuotaGate()
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
-    @exclusivity(unchecked) var authentication = Authentication()
-    @exclusivity(unchecked) var transaction = TransactionState()
-    @exclusivity(unchecked) var deferred = DeferredCommand()
-    @exclusivity(unchecked) var deadline: PipelineDeadline
-    @exclusivity(unchecked) var profile = ClientProfile()
-    /// Changes only while no command is in flight, since retries look their keys up again.
-    @exclusivity(unchecked) var database = DatabaseID.zero
-    /// Not yet reported to the router.
-    @exclusivity(unchecked) var usage = TableUsage()
-    @exclusivity(unchecked) var ticket = ClientMeter.Ticket()
-    /// A write was acknowledged while only the leader had it, so it may be lost.
-    private(set) var hasUnconfirmedWrite = false
 
-    // Each is private to its `SessionComponent`, which never calls out while it modifies the state.
-    @exclusivity(unchecked) var collectorState = ReplyCollector.State()
-    @exclusivity(unchecked) var replayState = CommandReplay.State()
-    @exclusivity(unchecked) var multiKeyState = MultiKeyExecutor.State()
-    @exclusivity(unchecked) var droppedTablesState = DroppedTables.State()
-    @exclusivity(unchecked) var pubSubState = PubSubExecutor.State()
-    @exclusivity(unchecked) var pushState = PushWriter.State()
-    @exclusivity(unchecked) var programState = ProgramExecutor.State()
-    @exclusivity(unchecked) var evaluatorState = TransactionEvaluator.State()
-    @exclusivity(unchecked) var programSenderState = ProgramSender.State()
-    @exclusivity(unchecked) var scriptState = ScriptResolver.State()
-    @exclusivity(unchecked) var standaloneState = StandaloneProgram.State()
-    @exclusivity(unchecked) var dividedBlockState = DividedBlockExecutor.State()
-    @exclusivity(unchecked) var recorderState = CallRecorder.State()
-    var controllerRequestState = ControllerRequests.State()
-    var scanState = ScanExecutor.State()
-    var exchangeState = ExchangeExecutor.State()
-
-    init(router: Router, transport: any ClientTransport, client: UInt32, serial: UInt64) {
-        self.router = router
-        self.transport = transport
-        self.client = client
-        self.serial = serial
-        openedAt = router.now
-        lifecycle = SessionLifecycle(now: router.now)
-        deadline = PipelineDeadline(now: router.now)
-    }
-
-    var mode: Mode { lifecycle.mode }
-    var isClosed: Bool { lifecycle.isClosed }
-    /// The client has closed the connection or only its own side, which look the same, or the router is stopping.
-    var hasInputEnded: Bool { lifecycle.isDraining }
-    var address: SocketAddress { transport.address }
-    var version: RESPVersion { replies.version }
-    /// Values that have arrived for replies that are not yet complete.
-    var collectedBytes: Int {
-        collector.bufferedBytes + multiKey.bufferedBytes + programs.bufferedBytes
-            + dividedBlock.bufferedBytes
+    init(_ connection: Connection) {
+        (router, self.connection) = (connection.router, connection)
+        keyspace = Keyspace(router)
+        pipeline = Pipeline(connection, transaction)
+        usage = UsageRecorder(connection, pipeline)
+        evaluation = EvaluationPolicy(keyspace, transaction, pipeline)
+        controllerRequests = ControllerRequests(connection, pipeline)
+        tableWaiter = TableWaiter(
+            connection, keyspace, transaction, pipeline, evaluation, controllerRequests)
+        let quorum = QuorumSender(pipeline, usage)
+        let sender = OperationSender(keyspace, transaction, pipeline, usage, quorum)
+        let plans = PlanSender(connection, transaction, pipeline, usage, sender)
+        let droppedTables = DroppedTables(keyspace, pipeline, sender)
+        let collector = ReplyCollector(transaction, pipeline, droppedTables)
+        replay = CommandReplay(keyspace, pipeline)
+        scans = ScanExecutor(connection, keyspace, pipeline, usage, droppedTables, replay)
+        multiKey = MultiKeyExecutor(
+            connection, keyspace, transaction, pipeline, usage, sender, collector)
+        let keys = KeyExecutor(
+            connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter, sender,
+            collector, replay, scans, multiKey)
+        let inlineHashes = InlineHashExecutor(
+            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, replay)
+        pushes = PushWriter(connection, pipeline)
+        pubSub = PubSubExecutor(connection, transaction, pipeline, pushes)
+        scripts = ScriptResolver(connection, keyspace, transaction, pipeline)
+        let programSender = ProgramSender(
+            connection, keyspace, pipeline, usage, evaluation, sender, scripts)
+        standalone = StandaloneProgram(pipeline, programSender)
+        evaluator = TransactionEvaluator(
+            connection, transaction, pipeline, usage, tableWaiter, plans, pubSub, programSender)
+        programs = ProgramExecutor(
+            connection, keyspace, pipeline, tableWaiter, replay, scripts, programSender, evaluator)
+        let hashes = HashExecutor(
+            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, scans,
+            inlineHashes, programs)
+        let records = RecordExecutor(
+            keyspace, transaction, pipeline, tableWaiter, quorum, sender, collector, inlineHashes,
+            hashes)
+        databases = DatabaseCommands(
+            connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter)
+        let exchange = ExchangeExecutor(
+            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases)
+        let dividedBlock = DividedBlockExecutor(connection, transaction, pipeline, sender, plans)
+        transactions = TransactionExecutor(
+            keyspace, transaction, pipeline, usage, evaluation, tableWaiter, sender, plans,
+            evaluator, databases, dividedBlock)
+        authenticator = Authenticator(connection, pipeline, usage, programs)
+        dispatcher = CommandDispatcher(
+            connection, keyspace, transaction, pipeline, evaluation, tableWaiter, replay, multiKey,
+            keys, pubSub, evaluator, programs, hashes, records, databases, exchange)
+        responses = ResponseHandler(
+            transaction, pipeline, usage, tableWaiter, droppedTables, collector, replay, scans,
+            multiKey, inlineHashes, standalone, evaluator, programs, exchange, dividedBlock,
+            transactions)
     }
 
     /// What must hold at the end of every turn.
     var violatedInvariant: String? {
-        if transaction.isPlanning || replay.slot != nil { return "a command outlasted its turn" }
-        if mode == .waitingForTable, deferred.isEmpty { return "no command waits for the table" }
-        if mode == .waitingForEarlier || mode == .working, replies.ring.isEmpty {
-            return "the session waits, but no command is in flight"
+        if connection.account != nil, connection.authentication.isLoginPending {
+            return "a user has a pending login"
         }
-        if account != nil, authentication.isLoginPending { return "a user has a pending login" }
-        return replies.violatedInvariant
+        return pipeline.violatedInvariant
+    }
+
+    func requestsWaiting(over time: Nanoseconds) -> UInt64 {
+        pipeline.requestsWaiting(over: time, except: programs.isBlocked)
     }
 
     // MARK: Transport events
@@ -99,17 +120,17 @@ public final class ClientSession {
     /// `fillsBuffer`: the read was cut short by the size of its buffer.
     public func receive(_ bytes: UnsafeRawBufferPointer, fillsBuffer: Bool) {
         // Reading is paused in every other mode, unless the connection is closing.
-        guard mode == .open || heldInput.isCollecting && mode != .closing else {
-            return invariant(mode == .closing, "input was lost")
+        guard pipeline.mode == .open || heldInput.isCollecting && pipeline.mode != .closing else {
+            return invariant(pipeline.mode == .closing, "input was lost")
         }
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
-        profile.receivedBytes += UInt64(bytes.count)
-        if !authentication.isIdentified {
-            identify()
-            guard mode == .open else { return }
+        connection.profile.receivedBytes += UInt64(bytes.count)
+        if !connection.authentication.isIdentified {
+            authenticator.identify()
+            guard pipeline.mode == .open else { return }
         }
-        authentication.countRead(of: bytes.count)
+        connection.authentication.countRead(of: bytes.count)
         do throws(DatabaseError) {
             if heldInput.isCollecting {
                 heldInput.append(bytes, fillsBuffer: fillsBuffer)
@@ -117,293 +138,201 @@ public final class ClientSession {
                 try run(bytes, fillsBuffer: fillsBuffer)
             }
         } catch {
-            fail(error)
+            pipeline.fail(error)
         }
         limitInput()
-        if mode != .open { updateReading() }
+        if pipeline.mode != .open { updateReading() }
     }
 
     /// A proxy has reported the client's address.
     public func addressDidChange() { router.clients.addressDidChange(of: self) }
 
-    public func transportDidDrain() { if mode == .congested { markResumable() } }
+    public func transportDidDrain() { if pipeline.mode == .congested { pipeline.markResumable() } }
 
-    /// Reads no more, and closes when every complete command is answered. Call at the end of the input.
-    public func drain() {
-        if !lifecycle.isDraining {
-            lifecycle.drain()
-            transport.pauseReading()
-            programs.stopBlocking()
-        }
-        closeIfAnswered()
-    }
+    /// Call at the end of the input.
+    public func drain() { pipeline.drain() }
 
     /// Must be called exactly once, whichever side closed.
     public func transportDidClose(reason: DatabaseError?) {
-        lifecycle.didClose()
+        pipeline.didClose()
         if let reason, reason.code == .overloaded {
-            router.host.log(.outputLimitExceeded(reason, address))
+            router.host.log(.outputLimitExceeded(reason, connection.address))
         }
-        if let reason, !authentication.isIdentified { noteHandshake(reason) }
-        setLoginPending(false)
+        if let reason, !connection.authentication.isIdentified {
+            connection.recordHandshakeFailure(reason)
+        }
+        connection.setLoginPending(false)
         setInputShare(InputBudget.Share())
-        reportIfUnauthenticated()
-        use(.none)
+        connection.reportIfUnauthenticated()
+        usage.use(.none)
         router.sessionDidClose(self)
     }
 
     // MARK: Commands
 
     private func run(_ input: UnsafeRawBufferPointer, fillsBuffer: Bool) throws(DatabaseError) {
-        deadline.didRead(isFull: fillsBuffer, now: router.now)
-        try reader.receive(input) { take($0) }
+        pipeline.deadline.didRead(isFull: fillsBuffer, now: router.now)
+        try reader.receive(input) { admit($0) }
     }
 
     /// Returns whether the next command may follow. `isAdmitted`: quotas admitted it before it was deferred.
-    private func take(_ command: ClientCommand, isAdmitted: Bool = false) -> Bool {
-        invariant(mode == .open && deferred.isEmpty, "a command overtook an earlier one")
-        guard authentication.admitCommand() else { return false }
-        replies.beginCommand()
+    private func admit(_ command: ClientCommand, isAdmitted: Bool = false) -> Bool {
+        invariant(
+            pipeline.mode == .open && pipeline.deferred.isEmpty, "a command overtook an earlier one"
+        )
+        guard connection.authentication.admitCommand() else { return false }
+        pipeline.replies.beginCommand()
         switch command {
         case .command(let command):
-            flow.beginCommand(byteCount: command.byteCount)
-            profile.commandCount += 1
+            pipeline.beginCommand(byteCount: command.byteCount)
+            connection.profile.commandCount += 1
             transaction.observe(command)
-            if flow.isRefusing, refusesUnread(command) { break }
+            if pipeline.isRefusing, pipeline.refusesUnread(command) { break }
             if router.quotas.mayRestrict, !isAdmitted, !passesQuotas(command) { break }
             if dispatcher.mustWait(command) {
-                postpone(command, .waitingForEarlier)
+                pipeline.postpone(command, .waitingForEarlier)
             } else {
-                dispatcher.execute(command)
+                execute(command)
             }
         case .oversized(let command):
             transaction.refuse()
-            recorder.begin(nil)
-            reply(
+            pipeline.recorder.begin(nil)
+            pipeline.reply(
                 DatabaseError(
                     .tooLarge,
                     "argument \(command.argumentIndex) has \(command.argumentBytes) bytes; keys"
                         + " and values can have at most \(Limits.valueBytesMax) bytes"))
         }
-        if replies.delivery == .skipping { endSkip() }
-        if mode == .open, FlowControl.isFull(replies) { lifecycle.enter(.congested) }
-        return mode == .open
+        return pipeline.endCommand()
     }
 
     private func passesQuotas(_ command: ParsedCommand) -> Bool {
         switch quotaGate.admit(
-            command, in: transaction, of: account, database: database,
-            hasPendingReplies: !replies.ring.isEmpty,
+            command, in: transaction, of: connection.account, database: keyspace.database,
+            hasPendingReplies: !pipeline.replies.ring.isEmpty,
             router: router)
         {
         case .run: return true
-        case .delay: postpone(command, .waitingForEarlier)
+        case .delay: pipeline.postpone(command, .waitingForEarlier)
         case .refuse(let error):
             router.statistics.quotaRefusals += 1
-            recorder.begin(CommandTable.find(command))
-            reject(error)
+            pipeline.recorder.begin(CommandTable.find(command))
+            pipeline.reject(error)
         }
         return false
     }
 
-    /// True after an error reply. A transaction is refused only at EXEC, since its commands must not run without MULTI.
-    /// SELECT and RESET are never refused, since later commands would run in the wrong database.
-    private func refusesUnread(_ command: ParsedCommand) -> Bool {
-        let isExempt =
-            transaction.isOpen
-            ? !command.argument(0, is: "EXEC")
-            : command.argument(0, is: "MULTI") || command.argument(0, is: "SELECT")
-                || command.argument(0, is: "RESET")
-        guard !isExempt, flow.keepsRefusing(unread: transport.pendingWriteBytes) else {
-            return false
+    /// Runs a command, or queues it after MULTI. EXEC calls this for each queued command.
+    func execute(_ command: ParsedCommand) {
+        let isQueueing = transaction.isQueueing
+        guard let id = dispatcher.resolve(command) else {
+            if isQueueing { transaction.refuse() }
+            return
         }
-        recorder.begin(CommandTable.find(command))
-        reject(FlowControl.tooManyUnread)
-        return true
+        if isQueueing, transactions.queue(command, id) { return }
+        dispatch(command, id)
     }
 
-    /// Fails a command that has had no effect. Within a transaction that command must be EXEC.
-    func reject(_ error: DatabaseError) {
-        if transaction.isOpen { transaction.reset() }
-        reply(error)
+    private func dispatch(_ command: ParsedCommand, _ id: CommandID) {
+        dispatcher.run(command, id) { handler in handler(self, command) }
     }
 
-    // MARK: Waiting
-
-    /// Defers the command. No later one runs before it.
-    func postpone(_ command: ParsedCommand, _ mode: Mode) {
-        invariant(mode == .waitingForEarlier || mode == .waitingForTable || mode == .working)
-        lifecycle.enter(mode)
-        if mode == .waitingForTable { deferred.beginWait(now: router.now) }
-        // EXEC is deferred already, and starts over.
-        if transaction.isPlanning { takeBack() } else { deferred.store(command) }
-    }
-
-    /// The running command runs alone until it is answered.
-    func beginBarrier() { lifecycle.enter(.working) }
-
-    /// The next command waits until the running one and all before it are answered.
-    func waitForEarlier() { lifecycle.enter(.waitingForEarlier) }
-
-    /// The same for a replayed command, during which the session may be reading or waiting for something else.
-    func suspendUntilAnswered() {
-        guard mode == .open || mode == .congested else { return }
-        waitForEarlier()
-        transport.pauseReading()
-    }
-
-    /// Drops the slots and replies of the running barrier.
-    func takeBack() {
-        invariant(
-            !dividedBlock.isWaiting(for: Destination(client, replies.ring.head, 0)),
-            "a part may have been applied")
-        replies.removeSlots()
-        transaction.cancelPlan()
-        collector.reset()
-        exchange.reset()
-        programs.reset()
-        evaluator.reset()
-        standalone.reset()
-        recorder.reset()
-    }
-
-    /// Ends the wait. The deferred command runs at the end of the turn.
-    func proceed() {
-        lifecycle.enter(.open)
-        markResumable()
-    }
-
-    func markResumable() { if lifecycle.scheduleResume() { router.clients.scheduleResume(self) } }
-
-    /// Call when slots have finished.
-    func maybeResume() {
-        if replay.isPending || programs.isPending { markResumable() }
-        switch mode {
-        case .waitingForEarlier where replies.ring.isEmpty: markResumable()
-        case .congested where FlowControl.hasRoom(replies): markResumable()
-        case .working where replies.ring.isEmpty:
-            scans.reset()
-            deferred.discard()
-            proceed()
-        case .closing: closeIfFlushed()
-        default: break
-        }
-    }
+    // MARK: The end of the turn
 
     /// Runs the deferred and the buffered commands, then reads on.
     func resume() {
-        guard lifecycle.beginResume() else { return }
-        if replay.isPending { replay.runPending() }
-        programs.send()
+        guard pipeline.beginResume() else { return }
+        if replay.isPending { replay.runPending { dispatch($0, $1) } }
+        programs.send { dispatch($0, $1) }
         evaluator.send()
-        if mode != .open { updateReading() }
-        switch mode {
-        // A replayed scan leaves its state behind.
-        case .waitingForEarlier where replies.ring.isEmpty: scans.reset()
-        case .congested where FlowControl.hasRoom(replies):
-            if hasTooManyUnread { return watchReader() }
+        if pipeline.mode != .open { updateReading() }
         // Scans can follow each other without a flush that finds the session open.
-        case .open: if hasTooManyUnread { return pauseForReader() }
-        default: return
-        }
-        lifecycle.enter(.open)
+        if pipeline.pauseForReader() { return updateReading() }
+        guard pipeline.endWait() else { return }
         pushes.resume()
-        if replies.delivery == .skipping, deferred.isEmpty { endSkip() }
+        if pipeline.replies.delivery == .skipping, pipeline.deferred.isEmpty { pipeline.endSkip() }
         do throws(DatabaseError) {
             try runDeferred()
-            if mode == .open {
-                deferred.resetAttempts()
-                try reader.resume { take($0) }
+            if pipeline.mode == .open {
+                pipeline.deferred.resetAttempts()
+                try reader.resume { admit($0) }
             }
-            if mode == .open, let held = heldInput.take() {
+            if pipeline.mode == .open, let held = heldInput.take() {
                 try held.bytes.withRawBytes { (bytes) throws(DatabaseError) in
                     try run(bytes, fillsBuffer: held.fillsBuffer)
                 }
             }
         } catch {
-            fail(error)
+            pipeline.fail(error)
         }
         limitInput()
         updateReading()
-        if lifecycle.isDraining { closeIfAnswered() }
+        if pipeline.hasInputEnded { pipeline.closeIfAnswered() }
     }
 
     private func runDeferred() throws(DatabaseError) {
-        guard let command = deferred.beginRun() else { return }
+        guard let command = pipeline.deferred.beginRun() else { return }
         let isAdmitted = quotaGate.resumeDeferred()
         try command.withRawBytes { bytes throws(DatabaseError) in
             var single = CommandReader()
-            try single.receive(bytes) { take($0, isAdmitted: isAdmitted) }
+            try single.receive(bytes) { admit($0, isAdmitted: isAdmitted) }
         }
-        deferred.endRun()
-        if deferred.isEmpty || mode == .working { scripts.forgetLookups() }
+        pipeline.deferred.endRun()
+        if pipeline.deferred.isEmpty || pipeline.mode == .working { scripts.forgetLookups() }
     }
+
+    /// Sends the turn's replies.
+    func flush() {
+        let isPartial = pipeline.hasPartialReply
+        let hasServed = pipeline.beginFlush()
+        guard !pipeline.isClosed else { return }
+        invariant(violatedInvariant == nil, violatedInvariant!)
+        replay.releaseIfAnswered()
+        if hasServed { connection.authentication.recordRequest() }
+        // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
+        let isParting =
+            (router.shutdown != .none || connection.authentication.hasExpired) && hasServed
+            && reader.bufferedBytes == 0
+        if pipeline.hasInputEnded || isParting, pipeline.isAnswered { pipeline.closeAfterReplies() }
+        guard pipeline.flush() else { return }
+        if isPartial { scans.scheduleNextPart() }
+        if pipeline.mayPause, pipeline.pauseForReader() { updateReading() }
+    }
+
+    // MARK: Limits on input
 
     private func updateReading() {
-        guard !isClosed else { return }
+        guard !pipeline.isClosed else { return }
         heldInput.isCollecting =
-            mode != .open && mode != .closing && !lifecycle.isDraining
+            pipeline.mode != .open && pipeline.mode != .closing && !pipeline.hasInputEnded
             && (programs.hasBlocked || controllerRequests.isWaiting)
-        if lifecycle.wantsInput || heldInput.wantsInput {
-            transport.resumeReading()
+        if pipeline.wantsInput || heldInput.wantsInput {
+            connection.transport.resumeReading()
         } else {
-            transport.pauseReading()
+            connection.transport.pauseReading()
         }
-    }
-
-    // MARK: Backpressure
-
-    private var hasTooManyUnread: Bool {
-        flow.mustPause(
-            unread: transport.pendingWriteBytes, isRouterFull: router.clients.isFullOfReplies)
-    }
-
-    private func pauseForReader() {
-        lifecycle.enter(.congested)
-        updateReading()
-        watchReader()
-    }
-
-    private func watchReader() {
-        guard flow.beginWatch(writtenBytes: transport.writtenBytes, now: router.host.now) else {
-            return
-        }
-        router.host.schedule(after: FlowControl.readerPatience) { [weak self] in
-            guard let self, !isClosed else { return }
-            flow.endWatch(
-                isPaused: mode == .congested && hasTooManyUnread,
-                writtenBytes: transport.writtenBytes, now: router.host.now)
-            markResumable()
-        }
-    }
-
-    /// Records a value from a node; false if there is no room for it.
-    func admitsValue(of byteCount: Int) -> Bool {
-        flow.admitValue(
-            of: byteCount, buffered: replies.readyBytes + replies.stashedBytes + collectedBytes,
-            unread: transport.pendingWriteBytes)
     }
 
     /// Applies the limits on buffered input, after the reader has run.
     private func limitInput() {
         var share = InputBudget.Share()
-        if let byteCount = authentication.bytesBeforeLogin {
+        if let byteCount = connection.authentication.bytesBeforeLogin {
             share.unauthenticated = byteCount
         } else {
             share.unfinished =
-                reader.unfinishedBytes + deferred.command.count + transaction.bufferedBytes
+                reader.unfinishedBytes + pipeline.deferred.command.count + transaction.bufferedBytes
                 + heldInput.count
         }
         if share != inputShare {
             setInputShare(share)
             router.clients.enforceInputBudget(bytesMax: router.settings.inputBytesMax)
         }
-        guard authentication.isLoginPending, mode != .closing else { return }
+        guard connection.authentication.isLoginPending, pipeline.mode != .closing else { return }
         if router.clients.inputBudget.refuses(share)
-            || mode == .open
-                && authentication.exceedsAllowance(announcedBytes: reader.announcedBytes)
+            || pipeline.mode == .open
+                && connection.authentication.exceedsAllowance(announcedBytes: reader.announcedBytes)
         {
-            refuseInputBeforeLogin()
+            discardInput(authenticator.refuseInputBeforeLogin())
         }
     }
 
@@ -412,197 +341,25 @@ public final class ClientSession {
         inputShare = share
     }
 
-    // MARK: Replies
-
-    /// Opens the slot of a command that has `parts` operations.
-    func openSlot(_ id: CommandID, parts: Int = 1, hasValues: Bool = false) -> UInt32 {
-        if let reopened = replay.slot {
-            replies.reopen(reopened, parts: parts)
-            return reopened
-        }
-        let hasValues = hasValues || id.traits.returnsValues
-        return replies.open(
-            kind: id.rawValue, parts: parts, weight: flow.weight(values: hasValues ? parts : 0),
-            now: deferred.waitingSince ?? router.now)
-    }
-
-    /// Whether the destination's slot still exists. False after closing, when another session may have its number.
-    func isWaiting(for destination: Destination) -> Bool {
-        !isClosed && replies.contains(destination.slot)
-    }
-
-    /// Handles a node's response.
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        invariant(destination.client == client)
-        guard isWaiting(for: destination) else { return }
-        if dividedBlock.isWaiting(for: destination) {
-            dividedBlock.attributeResponse(to: destination)
-        }
-        charge(sent: answer.payload.count, destination)
-        if answer.holders == .leader { hasUnconfirmedWrite = true }
-        responses.receive(destination, answer)
-    }
-
-    /// Counts a command that has ended.
-    func count(
-        _ operation: OperationClass, _ error: ErrorCode?, slot: UInt32,
-        about subject: SlowLog.Subject? = nil
-    ) {
-        let result = error.map { CommandResult($0) } ?? .ok
-        lifecycle.didServe()
-        router.statistics.count(operation, result)
-        if router.observe(operation, since: replies[slot].opened) {
-            noteSlow(operation, result, slot, about: subject)
-        }
-    }
-
-    /// Writes the slot's reply, which is sent after those of earlier slots.
-    func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
-        let (id, opened) = (commandID(slot), replies[slot].opened)
-        var error: String?
-        let isReady = replies.finish(slot) { error = $0.errorWord(writtenBy: body) }
-        if let error { recorder.didWriteError(error) }
-        recorder.didFinish(id, opened: opened, isError: error != nil)
-        guard isReady else { return }
-        scheduleFlush()
-        if mode != .open || replay.isPending || programs.isPending { maybeResume() }
-    }
-
-    /// Writes a part of the oldest slot's reply, to be sent in this turn. `finish` writes the last part.
-    func writePart(_ body: (inout RESPWriter) -> Void) {
-        replies.write(body)
-        scheduleFlush()
-    }
-
-    /// Answers the running command without asking a node.
-    func reply(_ body: (inout RESPWriter) -> Void) {
-        if let reopened = replay.slot {
-            finish(reopened, body)
-        } else if replies.ring.isEmpty {
-            var error: String?
-            writePart { error = $0.errorWord(writtenBy: body) }
-            if let error { recorder.didWriteError(error) }
-            recorder.didReply(isError: error != nil)
-        } else {
-            finish(replies.open(kind: CommandID.other.rawValue, now: router.now), body)
-        }
-    }
-
-    func reply(_ error: DatabaseError) {
-        router.statistics.count(.other, CommandResult(error.code))
-        reply { $0.error(error) }
-    }
-
-    func setReplies(_ wanted: ReplyQueue.Delivery) {
-        invariant(replies.ring.isEmpty, "the setting must not affect earlier commands")
-        send(replies.setDelivery(wanted))
-    }
-
-    /// The command after a skipped one waits until the skipped reply has been dropped.
-    private func endSkip() {
-        guard mode == .open else { return }
-        if replies.ring.isEmpty { setReplies(.on) } else { waitForEarlier() }
-    }
-
-    private func scheduleFlush() {
-        if lifecycle.scheduleFlush() { router.clients.scheduleFlush(self) }
-    }
-
-    /// Sends the turn's replies.
-    func flush() {
-        let isPartial = scans.hasUnsentReply
-        let hasServed = lifecycle.beginFlush(isPartial: isPartial, now: router.now)
-        guard !isClosed else { return }
-        invariant(violatedInvariant == nil, violatedInvariant!)
-        replay.releaseIfAnswered()
-        if hasServed { authentication.noteRequest() }
-        // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
-        let isParting =
-            (router.shutdown != .none || authentication.hasExpired) && hasServed
-            && reader.bufferedBytes == 0
-        if lifecycle.isDraining || isParting, isAnswered { closeAfterReplies() }
-        let bytes = replies.takeReady()
-        router.statistics.sentBytes += UInt64(bytes.count)
-        profile.sentBytes += UInt64(bytes.count)
-        if mode == .closing, replies.ring.isEmpty { return transport.close(after: bytes) }
-        send(consume bytes)
-        if isPartial { scans.scheduleNextPart() }
-        if mode == .open, flow.mayPause, hasTooManyUnread { pauseForReader() }
-    }
-
-    /// Consumes the bytes, so that the transport can hand their memory back.
-    private func send(_ bytes: consuming Bytes) {
-        guard !bytes.isEmpty else { return }
-        replies.reuse(transport.write(bytes))
-        flow.didWrite(unread: transport.pendingWriteBytes)
-    }
-
-    // MARK: Closing
-
-    /// Runs no more commands. The caller must write a reply, whose flush closes the connection.
-    func closeAfterReplies() {
-        lifecycle.enter(.closing)
-        programs.stopBlocking()
-    }
-
-    /// Closes with `error` as the last reply, after a protocol error or an invalid certificate.
-    func fail(_ error: DatabaseError) {
-        recorder.begin(nil)
-        reply { $0.error(error) }
-        closeAfterReplies()
-    }
-
-    /// Closes the connection at once. Buffered commands are not executed.
-    func disconnect() {
-        lifecycle.disconnect()
-        setLoginPending(false)
-        transport.close()
-    }
-
     /// Frees the input that was not executed and closes, with `error` as the last reply where the order of replies
     /// allows it. Must not be called from a command.
     func discardInput(_ error: DatabaseError) {
         reader.discard()
         _ = heldInput.take()
         setInputShare(InputBudget.Share())
-        guard mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else {
-            return disconnect()
+        guard pipeline.mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else {
+            return pipeline.disconnect()
         }
         transaction.reset()
-        fail(error)
+        pipeline.fail(error)
         updateReading()
     }
 
-    /// For a shutdown or an expired certificate. A busy connection closes with its next data reply instead, in `flush`.
-    func closeIfIdle() {
-        guard reader.bufferedBytes == 0,
-            lifecycle.idleTime(now: router.now) >= Router.partingTime
-        else { return }
-        closeIfAnswered()
-    }
+    /// For a shutdown. A busy connection closes with its next data reply instead, in `flush`.
+    func closeIfIdle() { if reader.bufferedBytes == 0 { pipeline.closeIfIdle() } }
 
-    private var isAnswered: Bool { mode == .open && replies.ring.isEmpty && deferred.isEmpty }
-
-    private func closeIfAnswered() {
-        guard isAnswered, !lifecycle.isFlushScheduled else { return }
-        lifecycle.enter(.closing)
-        closeIfFlushed()
-    }
-
-    private func closeIfFlushed() {
-        guard replies.ring.isEmpty, !lifecycle.isFlushScheduled else { return }
-        invariant(isClosed || replies.readyBytes == 0)
-        transport.close(after: [])
-    }
-}
-
-extension RESPWriter {
-    /// Runs `body`, and returns the first word of the error that it wrote; nil if it wrote another reply.
-    @inline(__always)
-    fileprivate mutating func errorWord(writtenBy body: (inout RESPWriter) -> Void) -> String? {
-        let start = count
-        body(&self)
-        guard count > start, bytes[start] == UInt8(ascii: "-") else { return nil }
-        return ErrorStatistics.word(of: bytes[(start + 1)...])
+    func enforceDeadlines(interval: Nanoseconds, wallClock: UInt64) {
+        authenticator.enforceDeadlines(
+            interval: interval, wallClock: wallClock, hasBufferedInput: reader.bufferedBytes > 0)
     }
 }

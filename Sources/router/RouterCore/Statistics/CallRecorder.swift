@@ -1,40 +1,39 @@
-// Attributes each reply of a connection to its command in `CommandStatistics`, and each error to its word.
-
 import KVBase
+import RESP
+import RedisCommands
+import ShardCore
 
+/// Attributes each reply of a connection to its command in `CommandStatistics`, and each error to its first word.
+///
 /// A command counts when it is answered, and therefore once, however often it was deferred or sent.
-struct CallRecorder: SessionComponent {
-    struct State {
-        /// The client's latest command. No later one begins while it is deferred or has a slot without its ID.
-        fileprivate var latest = Call()
-        /// The command within EXEC that is being planned.
-        fileprivate var planned = Call()
-        /// Commands that were answered during planning. They count only if the transaction commits.
-        fileprivate var uncommitted: [(id: CommandID, outcome: CommandStatistics.Outcome)] = []
-        /// The first words of their errors.
-        fileprivate var uncommittedErrors: [String] = []
-    }
-
-    fileprivate struct Call {
+final class CallRecorder {
+    private struct Call {
         var id = CommandID.other
         var isAdmitted = false
         var began = Instant.origin
     }
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let transaction: ClientTransaction
+
+    /// The client's latest command. No later one begins while it is deferred or has a slot without its ID.
+    @exclusivity(unchecked) private var latest = Call()
+    /// The command within EXEC that is being planned.
+    @exclusivity(unchecked) private var planned = Call()
+    /// Commands that were answered during planning. They count only if the transaction commits.
+    @exclusivity(unchecked) private var uncommitted:
+        [(id: CommandID, outcome: CommandStatistics.Outcome)] = []
+    /// The first words of their errors.
+    @exclusivity(unchecked) private var uncommittedErrors: [String] = []
+
+    init(_ connection: Connection, _ transaction: ClientTransaction) {
+        (router, self.connection, self.transaction) = (connection.router, connection, transaction)
+    }
 
     private var current: Call {
-        get {
-            session.transaction.isPlanning
-                ? session.recorderState.planned : session.recorderState.latest
-        }
-        nonmutating set {
-            if session.transaction.isPlanning {
-                session.recorderState.planned = newValue
-            } else {
-                session.recorderState.latest = newValue
-            }
-        }
+        get { transaction.isPlanning ? planned : latest }
+        set { if transaction.isPlanning { planned = newValue } else { latest = newValue } }
     }
 
     /// Call before a command is checked. Nil for input that is no known command.
@@ -64,16 +63,16 @@ struct CallRecorder: SessionComponent {
     }
 
     func didWriteError(_ word: String) {
-        if session.transaction.isPlanning {
-            session.recorderState.uncommittedErrors.append(word)
+        if transaction.isPlanning {
+            uncommittedErrors.append(word)
         } else {
             router.errorStatistics.record(word)
         }
     }
 
     func transactionDidCommit() {
-        for word in session.recorderState.uncommittedErrors { router.errorStatistics.record(word) }
-        for (id, outcome) in session.recorderState.uncommitted {
+        for word in uncommittedErrors { router.errorStatistics.record(word) }
+        for (id, outcome) in uncommitted {
             router.commandStatistics.record(id, outcome, took: .zero)
         }
         reset()
@@ -81,13 +80,57 @@ struct CallRecorder: SessionComponent {
 
     /// For when all slots are dropped.
     func reset() {
-        session.recorderState.uncommitted = []
-        session.recorderState.uncommittedErrors = []
+        uncommitted = []
+        uncommittedErrors = []
+    }
+
+    /// Logs a slow command, and keeps it for SLOWLOG.
+    func recordSlow(
+        _ operation: OperationClass, _ result: CommandResult, _ slot: ReplyRing.Slot,
+        at destination: Destination, about subject: SlowLog.Subject?
+    ) {
+        let map = router.core.map
+        let id = CommandID(rawValue: slot.kind)
+        var entry = SlowLog.Entry(
+            endedAt: router.host.wallClock / 1_000_000, took: router.now - slot.opened,
+            command: id.definition.canonicalName, operation: operation,
+            result: result, bytes: slot.answeredBytes, address: connection.address.description,
+            clientName: Bytes(connection.profile.shortName), user: connection.userName)
+        let slow = router.core.slowOperation(of: destination)
+        let table = map.tables[slow?.table ?? slot.table]?.name ?? ""
+        entry.table = table == Table.ofNames ? "" : table
+        // A routed key begins with the two bytes of its virtual range.
+        entry.key = Bytes(router.answeredKey.dropFirst(2).prefix(RequestRouter.keyBytesMax))
+        if let slow {
+            entry.key = slow.key
+            entry.stays = slow.stays.map {
+                SlowLog.Entry.Stay(
+                    node: $0.node == .none ? "" : map.nodes[$0.node]?.name ?? "\($0.node)",
+                    took: $0.took, reason: $0.reason)
+            }
+        }
+        if let subject {
+            entry.key = Bytes((subject.key ?? []).prefix(RequestRouter.keyBytesMax))
+            entry.script = String(decoding: subject.scriptDigest ?? [], as: UTF8.self)
+        }
+        if let (node, submitted) = router.answering {
+            entry.node = map.nodes[node]?.name ?? "\(node)"
+            entry.queued = submitted - slot.opened
+            entry.upstream = router.now - submitted
+        }
+        if router.receivesCosts, map.tables[slot.table]?.quorum == nil {
+            // The shards of a scan execute in parallel.
+            entry.executed = min(.microseconds(UInt64(slot.executedMicros)), entry.took)
+        }
+        if router.settings.redactsKeys, !entry.key.isEmpty { entry.key = Bytes("(redacted)".utf8) }
+        router.statistics.countSlow(operation)
+        router.slowLog.add(entry)
+        router.host.log(.slowRequest(entry))
     }
 
     private func record(_ id: CommandID, _ outcome: CommandStatistics.Outcome, since: Instant) {
-        if session.transaction.isPlanning {
-            session.recorderState.uncommitted.append((id, outcome))
+        if transaction.isPlanning {
+            uncommitted.append((id, outcome))
         } else {
             router.commandStatistics.record(id, outcome, took: router.now - since)
         }

@@ -1,37 +1,47 @@
-// Sends the parts of a `DividedBlock`, and answers EXEC when all of them have ended.
-//
-// Once a part has been sent, EXEC must never start over: that part may have been applied.
-
 import KVBase
 import RESP
 import RedisCommands
 import ShardCore
 import WireProtocol
 
-struct DividedBlockExecutor: SessionComponent {
-    struct State {
-        /// That of EXEC, while there is a block. `Destination.part` is the number of the block's part.
-        fileprivate var slot: UInt32?
-        fileprivate var block: DividedBlock?
-        /// The permissions that the commands were checked against.
-        fileprivate var account: Account?
+/// Sends the parts of a `DividedBlock`, and answers EXEC when all of them have ended.
+///
+/// Once a part has been sent, EXEC must never start over: that part may have been applied.
+final class DividedBlockExecutor {
+    private let router: Router
+    private let connection: Connection
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let sender: OperationSender
+    private let plans: PlanSender
+
+    /// The slot of EXEC, while there is a block. `Destination.part` is the number of the block's part.
+    @exclusivity(unchecked) private var slot: UInt32?
+    @exclusivity(unchecked) private var block: DividedBlock? {
+        didSet { byteCount = block?.bufferedBytes ?? 0 }
+    }
+    @exclusivity(unchecked) private var byteCount = 0 {
+        didSet { pipeline.collectedBytes += byteCount - oldValue }
+    }
+    /// The permissions that the commands were checked against.
+    @exclusivity(unchecked) private var account: Account?
+
+    init(
+        _ connection: Connection, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ sender: OperationSender, _ plans: PlanSender
+    ) {
+        router = pipeline.router
+        (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
+        (self.sender, self.plans) = (sender, plans)
     }
 
-    let session: ClientSession
+    func isWaiting(for destination: Destination) -> Bool { slot == destination.slot }
 
-    var bufferedBytes: Int {
-        session.dividedBlockState.slot == nil ? 0 : session.dividedBlockState.block!.bufferedBytes
-    }
-
-    func isWaiting(for destination: Destination) -> Bool {
-        session.dividedBlockState.slot == destination.slot
-    }
-
-    /// `slot`: that of EXEC. Precondition: the plan `isDivisible`.
+    /// `slot` is that of EXEC. Precondition: the plan `isDivisible`.
     func execute(_ plan: TransactionPlan, slot: UInt32) {
         var block = DividedBlock(plan, in: router.core.map, valueBytesMax: ReplyLimits.bytesMax)
         let requests = block.start()
-        session.dividedBlockState = State(slot: slot, block: block, account: session.account)
+        (self.slot, self.block, account) = (slot, block, connection.account)
         send(requests, slot)
     }
 
@@ -41,51 +51,54 @@ struct DividedBlockExecutor: SessionComponent {
             request.value.withUnsafeBytes {
                 sender.submit(
                     .transact, [], nil, request.route, .noBytes, $0,
-                    Destination(session.client, slot, request.part))
+                    pipeline.destination(slot, request.part))
             }
         }
     }
 
     /// Call before a response is charged, since a slot knows only where its last request went.
     func attributeResponse(to destination: Destination) {
-        guard let route = session.dividedBlockState.block?.route(of: destination.part) else {
-            return
-        }
-        replies.recordDestination(route.table, route.location.shard, in: destination.slot)
+        guard let route = block?.route(of: destination.part) else { return }
+        pipeline.replies.recordDestination(route.table, route.location.shard, in: destination.slot)
     }
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+    func receive(
+        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+    ) {
         let part = destination.part
         if let error = answer.error == .staleEpoch ? obstacleToRetry : answer.databaseError {
-            session.dividedBlockState.block!.fail(part, error)
+            block!.fail(part, error)
         } else if answer.error == .staleEpoch {
-            let requests = session.dividedBlockState.block!.reroute(part, in: router.core.map)
+            let requests = block!.reroute(part, in: router.core.map)
             guard requests.isEmpty else { return send(requests, destination.slot) }
         } else {
-            session.dividedBlockState.block!.commit(
+            block!.commit(
                 part, answer.payload, isOnAllReplicas: answer.holders == .all)
         }
-        if session.dividedBlockState.block!.isFinished { finish() }
+        if block!.isFinished { finish(to: receiver) }
     }
 
     /// A change of permissions also recalls a part with a stale epoch.
     private var obstacleToRetry: DatabaseError? {
-        guard session.lateAnswer(since: session.openedAt) == nil else { return .keepsChanging }
-        guard session.dividedBlockState.account !== session.account else { return nil }
+        guard pipeline.timeoutError(since: connection.openedAt) == nil else {
+            return .keepsChanging
+        }
+        guard account !== connection.account else { return nil }
         var isDenied = false
-        CommandReader.read(session.transaction.commands) {
-            if !isDenied, reauthorization.denial(of: $0) != nil { isDenied = true }
+        CommandReader.read(transaction.commands) {
+            if !isDenied, connection.currentDenial(of: $0) != nil { isDenied = true }
         }
         return isDenied ? .permissionWithdrawn : nil
     }
 
-    private func finish() {
-        let block = session.dividedBlockState.block!
-        session.dividedBlockState = State()
-        if let error = block.failure { return session.endTransaction(error) }
+    private func finish(to receiver: some ResponseReceiver) {
+        let block = self.block!
+        (slot, self.block, account) = (nil, nil, nil)
+        if let error = block.failure { return pipeline.abortTransaction(error) }
         block.withAnswers { results in
-            session.transactionDidCommit(
-                results.map { OperationAnswer($0.answer, isOnAllReplicas: $0.isOnAllReplicas) })
+            plans.commit(
+                results.map { OperationAnswer($0.answer, isOnAllReplicas: $0.isOnAllReplicas) },
+                to: receiver)
         }
     }
 }

@@ -1,30 +1,25 @@
-// Runs a transaction as a program.
-//
-// Its commands on table records are planned as usual. The program then travels as the last operation of that plan, and the leader
-// logs both together. They use different records, so their order does not matter.
-
 import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
 
-struct TransactionEvaluator: SessionComponent {
-    struct State {
-        fileprivate var pending: Pending?
-    }
-
-    fileprivate struct Pending {
+/// Runs a transaction as a program.
+///
+/// Its commands on table records are planned as usual. The program then travels as the last operation of that plan, and the leader
+/// logs both together. They use different records, so their order does not matter.
+final class TransactionEvaluator {
+    private struct Pending {
         enum Stage { case planning, ready, sent }
 
-        /// That of EXEC.
+        /// The slot of EXEC.
         let slot: UInt32
         let need: EvaluationPolicy.Need
         /// The permissions that its commands were checked against.
         let account: Account?
         var stage = Stage.planning
         var commands: [QueuedCommand] = []
-        /// Those that `commands` name.
+        /// The tables that `commands` name.
         var tableNames: Set<Bytes> = []
         /// Sent after the commit, so that receivers find its effects.
         var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
@@ -34,56 +29,75 @@ struct TransactionEvaluator: SessionComponent {
         var slots: [UInt32] { commands.map(\.slot) + [slot] }
     }
 
-    let session: ClientSession
+    private let router: Router
+    private let connection: Connection
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let tableWaiter: TableWaiter
+    private let plans: PlanSender
+    private let pubSub: PubSubExecutor
+    private let programSender: ProgramSender
+
+    @exclusivity(unchecked) private var pending: Pending?
+
+    init(
+        _ connection: Connection, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ tableWaiter: TableWaiter, _ plans: PlanSender,
+        _ pubSub: PubSubExecutor, _ programSender: ProgramSender
+    ) {
+        router = pipeline.router
+        (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
+        (self.usage, self.tableWaiter, self.plans) = (usage, tableWaiter, plans)
+        (self.pubSub, self.programSender) = (pubSub, programSender)
+    }
 
     /// Nil unless a transaction is being evaluated.
-    var need: EvaluationPolicy.Need? { session.evaluatorState.pending?.need }
-    var isPlanning: Bool { session.evaluatorState.pending?.stage == .planning }
+    var need: EvaluationPolicy.Need? { pending?.need }
+    var isPlanning: Bool { pending?.stage == .planning }
 
     func isWaiting(for destination: Destination) -> Bool {
-        destination.part == ProgramSender.part && session.evaluatorState.pending?.stage == .sent
+        destination.part == ProgramSender.part && pending?.stage == .sent
     }
 
     /// For when all slots are dropped.
-    func reset() { session.evaluatorState = State() }
+    func reset() { pending = nil }
 
     // MARK: Planning
 
-    /// Call before the commands run. `slot`: that of EXEC.
+    /// Call before the commands run. `slot` is that of EXEC.
     func begin(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
-        session.evaluatorState.pending = Pending(slot: slot, need: need, account: session.account)
+        pending = Pending(slot: slot, need: need, account: connection.account)
     }
 
     func append(_ command: QueuedCommand, naming tables: [Bytes]) {
-        session.evaluatorState.pending!.commands.append(command)
-        session.evaluatorState.pending!.tableNames.formUnion(tables)
+        pending!.commands.append(command)
+        pending!.tableNames.formUnion(tables)
     }
 
     func publish(_ command: ParsedCommand, _ id: CommandID) {
-        let slot = session.openSlot(id)
-        session.evaluatorState.pending!.messages.append(
+        let slot = pipeline.openSlot(id)
+        pending!.messages.append(
             (slot, command.bytes(1), command.bytes(2), id == .shardPublish))
     }
 
     func endPlanning(_ plan: TransactionPlan) {
-        if plan.route != nil { session.evaluatorState.pending!.plan = plan }
+        if plan.route != nil { pending!.plan = plan }
         sendSoon()
     }
 
     // MARK: Sending
 
     private func sendSoon() {
-        session.evaluatorState.pending!.stage = .ready
-        session.markResumable()
+        pending!.stage = .ready
+        pipeline.markResumable()
     }
 
     func send() {
-        guard session.evaluatorState.pending?.stage == .ready else { return }
-        guard session.evaluatorState.pending!.account === session.account else {
-            return session.startOver()
-        }
-        session.evaluatorState.pending!.stage = .sent
-        do { try send(session.evaluatorState.pending!) } catch { session.endTransaction(error) }
+        guard pending?.stage == .ready else { return }
+        guard pending!.account === connection.account else { return pipeline.startOver() }
+        pending!.stage = .sent
+        do { try send(pending!) } catch { pipeline.abortTransaction(error) }
     }
 
     private func send(_ pending: Pending) throws(DatabaseError) {
@@ -93,21 +107,19 @@ struct TransactionEvaluator: SessionComponent {
         program.isTransaction = true
         program.requiresPagedHash = pending.need == .records
         if pending.need != .required { program.tableNames = pending.tableNames }
-        program.watched = session.transaction.watched.map {
+        program.watched = transaction.watched.map {
             Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
         }
         let key = program.watched.first?.key ?? pending.commands.lazy.compactMap(\.key).first
-        guard var route = programSender.route(of: key) else {
-            throw ClientSession.lacksTableOfNames
-        }
+        guard var route = programSender.route(of: key) else { throw .keyspaceMissing }
         if batch.needsAllReplicas { route.acks = .all }
         guard var plan = pending.plan else {
             let slot = pending.commands.first?.slot ?? pending.slot
             return try programSender.submit(
                 program, isLogged: batch.isLogged || !program.watched.isEmpty, to: route,
-                Destination(session.client, slot, ProgramSender.part))
+                pipeline.destination(slot, ProgramSender.part))
         }
-        let destination = Destination(session.client, pending.slot, ProgramSender.part)
+        let destination = pipeline.destination(pending.slot, ProgramSender.part)
         let encoded = try programSender.encode(program)
         // The key serves only to name the program's place in an error.
         (key ?? []).withUnsafeBytes { key in
@@ -117,29 +129,31 @@ struct TransactionEvaluator: SessionComponent {
         }
         // The names of its `KV.` commands may be tables that the map lacks, or that planning creates in the right group.
         if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records {
-            return didFail(session.error(for: obstacle))
+            return didFail(plans.error(for: obstacle))
         }
         if plan.obstacle == nil { charge(.request(bytes: encoded.count)) }
-        session.submit(plan, destination)
+        plans.submit(plan, destination)
     }
 
     /// For a program within a plan. EXEC itself is not charged, and the operations on tables have been.
     private func charge(_ charge: QuotaCharge) {
         guard router.quotas.hasQuotas, let route = programSender.route(of: nil) else { return }
-        session.chargeQuotas(charge, table: route.table)
+        usage.chargeQuotas(charge, table: route.table)
     }
 
     // MARK: Responses
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        let hasPlan = session.evaluatorState.pending!.plan != nil
+    func receive(
+        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+    ) {
+        let hasPlan = pending!.plan != nil
         programSender.shareExecutionTime(
-            of: destination, with: session.evaluatorState.pending!.slots)
+            of: destination, with: pending!.slots)
         do throws(DatabaseError) {
             switch answer.error {
             case nil: break
             // Its keys may be in several shards now.
-            case .staleEpoch where need != .required: return session.startOver()
+            case .staleEpoch where need != .required: return pipeline.startOver()
             case .staleEpoch: return retry(destination, after: answer.databaseError!)
             case .tableNotFound where hasPlan: throw DroppedTables.tryAgain
             case .tooLarge: return didFail(answer.databaseError!)
@@ -150,28 +164,31 @@ struct TransactionEvaluator: SessionComponent {
             if hasPlan { charge(.response(bytes: last.payload.count)) }
             let result = try ProgramResult(last.payload)
             switch result.ending {
-            case .finished: try commit(result, planned: answers)
-            case .conflict: session.endTransaction(nil)
+            case .finished: try commit(result, planned: answers, to: receiver)
+            case .conflict: pipeline.abortTransaction(nil)
             // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
             case .failed(let error): didFail(error, isFinal: error.code != .refused)
             case .claimed(let table): resolveClaim(of: table, destination)
             case .blocked: throw ProgramSender.invalidReplyCount
             }
         } catch {
-            session.endTransaction(error)
+            pipeline.abortTransaction(error)
         }
     }
 
-    private func commit(_ result: ProgramResult, planned answers: [OperationAnswer])
+    private func commit(
+        _ result: ProgramResult, planned answers: [OperationAnswer],
+        to receiver: some ResponseReceiver
+    )
         throws(DatabaseError)
     {
-        let pending = session.evaluatorState.pending!
+        let pending = self.pending!
         guard result.replies.count == pending.commands.count,
-            answers.count == session.transaction.steps.count
+            answers.count == transaction.steps.count
         else { throw ProgramSender.invalidReplyCount }
         reset()
         programSender.forgetClaim()
-        session.transactionDidCommit(answers)
+        plans.commit(answers, to: receiver)
         for message in pending.messages {
             pubSub.publish(
                 message.payload, to: message.channel, isSharded: message.isSharded,
@@ -185,24 +202,28 @@ struct TransactionEvaluator: SessionComponent {
 
     /// Nothing has taken effect. EXEC runs again as a plan if it can.
     private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
-        guard need != .required else { return session.endTransaction(error) }
-        session.transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
-        session.takeBack()
-        session.proceed()
+        guard need != .required else { return pipeline.abortTransaction(error) }
+        transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
+        pipeline.dropSlots()
+        pipeline.proceed()
     }
 
     private func retry(_ destination: Destination, after error: DatabaseError) {
-        if programSender.mayRetry(destination) { sendSoon() } else { session.endTransaction(error) }
+        if programSender.mayRetry(destination) {
+            sendSoon()
+        } else {
+            pipeline.abortTransaction(error)
+        }
     }
 
     private func resolveClaim(of table: TableID, _ destination: Destination) {
-        programSender.resolveClaim(of: table, for: destination) { session, claim in
+        programSender.resolveClaim(of: table, for: destination) { [unowned self] claim in
             switch claim {
-            case .table where session.evaluator.need == .required:
-                session.endTransaction(ProgramSender.usesTable)
-            case .table: session.awaitTableOfHash(table)
-            case .dropped: session.evaluator.retry(destination, after: .tableIsBeingDropped)
-            case .unknown(let error): session.endTransaction(error)
+            case .table where need == .required:
+                pipeline.abortTransaction(ProgramSender.usesTable)
+            case .table: tableWaiter.awaitTableOfHash(table)
+            case .dropped: retry(destination, after: .tableIsBeingDropped)
+            case .unknown(let error): pipeline.abortTransaction(error)
             }
         }
     }

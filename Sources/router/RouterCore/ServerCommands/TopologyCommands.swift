@@ -1,6 +1,3 @@
-// What clients ask to find out whether they talk to a replica, a cluster or a single server: a router is
-// like the last, whatever is behind it.
-
 import KVBase
 import QuorumCore
 import RESP
@@ -14,7 +11,7 @@ extension CommandTable {
                 name: "role", arity: 1, group: .server, access: .nothing,
                 summary: "return the Redis replication role: always master, with no replicas listed"
             ) { session, _ in
-                session.reply { writer in
+                session.pipeline.reply { writer in
                     writer.array(count: 3)
                     writer.bulk("master")
                     writer.integer(0)
@@ -26,9 +23,9 @@ extension CommandTable {
                 form: "replicas milliseconds",
                 summary: "return the minimum number of other replicas that have all earlier writes"
             ) { session, command in
-                guard session.checkWait(command) else { return }
-                let count = session.replicasBeyondOne
-                session.reply { $0.integer(count) }
+                guard session.topologyCommands.checkWait(command) else { return }
+                let count = session.topologyCommands.replicasBeyondOne
+                session.pipeline.reply { $0.integer(count) }
             },
             CommandDefinition(
                 name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
@@ -36,9 +33,9 @@ extension CommandTable {
                 summary:
                     "like WAIT, but for durable writes; returns the number of local and of replica copies on disk"
             ) { session, command in
-                guard session.checkWait(command) else { return }
-                let count = session.replicasBeyondOne
-                session.reply { writer in
+                guard session.topologyCommands.checkWait(command) else { return }
+                let count = session.topologyCommands.replicasBeyondOne
+                session.pipeline.reply { writer in
                     writer.array(count: 2)
                     writer.integer(1)
                     writer.integer(count)
@@ -54,7 +51,7 @@ extension CommandTable {
                 summary:
                     "not supported: this is not a Redis Cluster; connect as to a standalone server"
             ) { session, _ in
-                session.reply(
+                session.pipeline.reply(
                     DatabaseError(
                         .invalidRequest, "This instance has cluster support disabled"))
             }
@@ -64,16 +61,22 @@ extension CommandTable {
                 name: "module|list", arity: 2, group: .server, access: .nothing, summary: "none"
             ) {
                 session, _ in
-                session.reply { $0.array(count: 0) }
+                session.pipeline.reply { $0.array(count: 0) }
             }
         ]
 }
 
-extension ClientSession {
-    /// A write is answered when a majority has it on disk, or as many as its table says. Of the table with the fewest, so
-    /// that the answer holds for every write.
+/// Runs ROLE, WAIT and the commands by which clients detect a replica or a cluster. A router presents itself as a
+/// standalone server.
+struct TopologyCommands {
+    let router: Router
+    let pipeline: Pipeline
+    let responses: ResponseHandler
+
+    /// A write is answered when a majority has it on disk, or as many as its table says. The count is that of the table
+    /// with the fewest, so that it holds for every write.
     fileprivate var replicasBeyondOne: Int64 {
-        guard !hasUnconfirmedWrite else { return 0 }
+        guard !responses.hasUnconfirmedWrite else { return 0 }
         let counts = router.core.map.activeTables.lazy.map(\.table).map { table in
             table.quorum.map { $0.writes - 1 } ?? Int(table.replicas) / 2
         }
@@ -84,8 +87,15 @@ extension ClientSession {
     fileprivate func checkWait(_ command: ParsedCommand) -> Bool {
         let isNumber = (1..<command.count).allSatisfy { (command.integer($0) ?? -1) >= 0 }
         if !isNumber {
-            reply(DatabaseError(.invalidRequest, "value is not an integer or out of range"))
+            pipeline.reply(
+                DatabaseError(.invalidRequest, "value is not an integer or out of range"))
         }
         return isNumber
+    }
+}
+
+extension ClientSession {
+    fileprivate var topologyCommands: TopologyCommands {
+        TopologyCommands(router: router, pipeline: pipeline, responses: responses)
     }
 }

@@ -1,5 +1,3 @@
-// Commands about tables.
-
 import KVBase
 import QuorumCore
 import RESP
@@ -18,23 +16,23 @@ extension CommandTable {
                 + "[ACKS LEADER|MAJORITY|ALL] [CONSISTENCY LEADER|QUORUM] [WRITE w] [READ r] "
                 + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [SPLIT key [key ...]] [IFMISSING]",
             summary: "create a table", traits: CommandTraits(operationClass: .table)
-        ) { $0.create($1) },
+        ) { $0.tableCommands.create($1) },
         .init(
             name: "kv.drop", arity: 2, group: .rangekeeper, access: .names(.drop),
             keyPosition: 1, isBarrier: true, form: "table",
             summary: "drop a table with all its records",
             traits: CommandTraits(operationClass: .table)
-        ) { $0.dropOne($1) },
+        ) { $0.tableCommands.dropOne($1) },
         .init(
             name: "kv.describe", arity: 2, group: .rangekeeper,
             access: .names(.read), keyPosition: 1,
             form: "table",
             summary: "describe a table: partitioning, engine, replicas, shards, groups"
-        ) { $0.describe($1) },
+        ) { $0.tableCommands.describe($1) },
         .init(
             name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
             summary: "list the names of all tables"
-        ) { $0.listTables($1) },
+        ) { $0.tableCommands.listTables($1) },
     ]
 }
 
@@ -44,15 +42,31 @@ extension CommandID {
     static let kvDescribe = CommandTable.find("kv.describe")!
 }
 
-extension ClientSession {
-    var readableTables: [ClusterMap.NamedTable] {
-        router.core.map.clientTables.filter { mayRead($0.name) }
+/// Runs KV.CREATE, KV.DROP, KV.DESCRIBE and KV.TABLES.
+final class TableCommands {
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let controllerRequests: ControllerRequests
+    private let tableWaiter: TableWaiter
+    private let pagedHashTables: PagedHashTables
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
+        _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter,
+        _ pagedHashTables: PagedHashTables
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
+        (self.controllerRequests, self.tableWaiter) = (controllerRequests, tableWaiter)
+        self.pagedHashTables = pagedHashTables
     }
 
     fileprivate func listTables(_ command: ParsedCommand) {
-        guard isMapConfirmed else { return confirmMap(command) }
-        let tables = database.hasTables ? readableTables : []
-        reply { writer in
+        guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+        let tables = keyspace.database.hasTables ? connection.readableTables : []
+        pipeline.reply { writer in
             writer.array(count: tables.count)
             for table in tables { writer.bulk(table.name) }
         }
@@ -61,62 +75,62 @@ extension ClientSession {
     // MARK: Creating
 
     fileprivate func create(_ command: ParsedCommand) {
-        guard database.hasTables else { return reply(.needsDatabaseZero) }
-        guard Limits.isValidTableName(command[1]) else { return reply(.invalidTableName) }
+        guard keyspace.database.hasTables else { return pipeline.reply(.needsDatabaseZero) }
+        guard Limits.isValidTableName(command[1]) else { return pipeline.reply(.invalidTableName) }
         var partition: String?
         var ranges: UInt16?
         var isLed = true
-        var quorum = QuorumTableOptions()
+        var options = QuorumTableOptions()
         var engine = EngineKind.lsm
         var replicas: UInt8?
         var acks = WriteAcks.majority
         var hasAcks = false
         var splits: [Bytes] = []
         var ifMissing = false
-        var place = 2
-        func refuse(_ message: String) { reply(DatabaseError(.invalidRequest, message)) }
-        while place < command.count {
-            if command.argument(place, is: "IFMISSING") {
+        var position = 2
+        func refuse(_ message: String) { pipeline.reply(DatabaseError(.invalidRequest, message)) }
+        while position < command.count {
+            if command.argument(position, is: "IFMISSING") {
                 ifMissing = true
-                place += 1
+                position += 1
                 continue
             }
             do throws(DatabaseError) {
-                let taken = try quorum.read(command, at: place)
-                place += taken
+                let taken = try options.read(command, at: position)
+                position += taken
                 if taken > 0 { continue }
             } catch {
-                return reply(error)
+                return pipeline.reply(error)
             }
-            guard place + 1 < command.count else { return refuse("syntax error; see KV.HELP") }
-            let value = place + 1
-            if command.argument(place, is: "PARTITION") {
+            guard position + 1 < command.count else { return refuse("syntax error; see KV.HELP") }
+            let value = position + 1
+            if command.argument(position, is: "PARTITION") {
                 partition = command.text(value).uppercased()
                 guard partition == "HASH" || partition == "RANGE" else {
                     return refuse("PARTITION must be RANGE or HASH")
                 }
-            } else if command.argument(place, is: "CONSISTENCY") {
+            } else if command.argument(position, is: "CONSISTENCY") {
                 isLed = command.argument(value, is: "LEADER")
                 guard isLed || command.argument(value, is: "QUORUM") else {
                     return refuse("CONSISTENCY must be LEADER or QUORUM")
                 }
-            } else if command.argument(place, is: "ENGINE") {
+            } else if command.argument(position, is: "ENGINE") {
                 engine = command.argument(value, is: "BTREE") ? .btree : .lsm
                 guard engine == .btree || command.argument(value, is: "LSM") else {
                     return refuse("ENGINE must be LSM or BTREE")
                 }
-            } else if command.argument(place, is: "REPLICAS") {
+            } else if command.argument(position, is: "REPLICAS") {
                 guard let count = command.integer(value), [1, 3, 5].contains(count) else {
                     return refuse("REPLICAS must be 1, 3 or 5")
                 }
                 replicas = UInt8(count)
-            } else if command.argument(place, is: "ACKS") {
+            } else if command.argument(position, is: "ACKS") {
                 guard let given = WriteAcks(name: command.text(value)) else {
                     return refuse("ACKS must be LEADER, MAJORITY or ALL")
                 }
                 acks = given
                 hasAcks = true
-            } else if command.argument(place, is: "VRANGES") {
+            } else if command.argument(position, is: "VRANGES") {
                 let bounds = Partitioning.virtualRangeBounds
                 guard let count = command.integer(value).flatMap({ UInt16(exactly: $0) }),
                     bounds.contains(count)
@@ -125,49 +139,47 @@ extension ClientSession {
                         "VRANGES must be from \(bounds.lowerBound) to \(bounds.upperBound)")
                 }
                 ranges = count
-            } else if command.argument(place, is: "SPLIT") {
+            } else if command.argument(position, is: "SPLIT") {
                 // All that follows is split keys, except a last word IFMISSING.
-                place += 1
-                while place < command.count {
-                    if place == command.count - 1, command.argument(place, is: "IFMISSING") {
+                position += 1
+                while position < command.count {
+                    if position == command.count - 1, command.argument(position, is: "IFMISSING") {
                         ifMissing = true
                     } else {
-                        splits.append(command.bytes(place))
+                        splits.append(command.bytes(position))
                     }
-                    place += 1
+                    position += 1
                 }
                 continue
             } else {
-                return refuse("unknown option '\(command.text(place).prefix(64))'; see KV.HELP")
+                return refuse("unknown option '\(command.text(position).prefix(64))'; see KV.HELP")
             }
-            place += 2
+            position += 2
         }
         let isHash = partition.map { $0 == "HASH" } ?? !isLed
-        guard isLed || isHash else {
-            return refuse("CONSISTENCY QUORUM requires PARTITION HASH")
-        }
+        guard isLed || isHash else { return refuse("CONSISTENCY QUORUM requires PARTITION HASH") }
         guard isLed || !hasAcks else {
             return refuse(
                 "ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE"
             )
         }
-        guard !isLed || quorum == QuorumTableOptions() else {
+        guard !isLed || options == QuorumTableOptions() else {
             return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")
         }
         guard isHash || ranges == nil else { return refuse("VRANGES requires PARTITION HASH") }
         guard !isHash || splits.isEmpty else { return refuse("SPLIT requires PARTITION RANGE") }
         if !isLed, let replicas {
             do throws(DatabaseError) {
-                _ = try quorum.terms(copies: Int(replicas))
+                _ = try options.terms(copies: Int(replicas))
             } catch {
-                return reply(error)
+                return pipeline.reply(error)
             }
         }
         splits.sort { compareBytes($0, $1) < 0 }
         guard splits.first?.isEmpty != true,
             zip(splits, splits.dropFirst()).allSatisfy({ $0 != $1 })
         else { return refuse("split keys must be distinct and not empty") }
-        func refuseSize(_ message: String) { reply(DatabaseError(.tooLarge, message)) }
+        func refuseSize(_ message: String) { pipeline.reply(DatabaseError(.tooLarge, message)) }
         guard splits.count < Limits.initialShardsMax else {
             return refuseSize(
                 "too many split keys: \(splits.count) given, but a table starts with at most"
@@ -185,9 +197,11 @@ extension ClientSession {
         }
         // A controller that does not know the form would end the connection over it.
         guard acks == .majority || router.knowsRequestLevels else {
-            return reply(.needsFormatVersion4)
+            return pipeline.reply(.needsFormatVersion4)
         }
-        guard isLed || router.knowsQuorumTables else { return reply(Self.quorumTablesAreNotThere) }
+        guard isLed || router.knowsQuorumTables else {
+            return pipeline.reply(Self.needsFormatVersion5)
+        }
         let partitioning: Partitioning =
             isHash ? .hash(virtualRanges: ranges ?? Partitioning.virtualRangesDefault) : .range
         let name = command.bytes(1)
@@ -196,55 +210,54 @@ extension ClientSession {
             .create(
                 name: command.text(1), partitioning: partitioning, engine: engine,
                 replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
-                quorum: isLed ? nil : quorum)
-        ) { session, slot, error in
+                quorum: isLed ? nil : options)
+        ) { [unowned self] slot, error in
             guard let error, error.code == .tableExists, ifMissing else {
-                return session.end(slot, error.map(session.failure(ofCreation:)))
+                return end(slot, error.map(pipeline.failure(ofCreation:)))
             }
-            session.pagedHashTables.find(name, slot: slot, otherwise: error) { $0.end(slot, $1) }
+            pagedHashTables.find(name, slot: slot, otherwise: error) { [unowned self] in
+                end(slot, $0)
+            }
         }
     }
 
     private static let noSuchTable = DatabaseError(.tableNotFound, "no such table")
 
-    private static let quorumTablesAreNotThere = DatabaseError(
+    private static let needsFormatVersion5 = DatabaseError(
         .unavailable, "this feature requires cluster format version 5: see kvctl upgrade status")
 
     // MARK: Dropping
 
     fileprivate func dropOne(_ command: ParsedCommand) {
-        guard database.hasTables else { return reply(.needsDatabaseZero) }
-        guard !ClusterMap.isOfSystem(command[1]) else { return reply(Self.noSuchTable) }
+        guard keyspace.database.hasTables else { return pipeline.reply(.needsDatabaseZero) }
+        guard !ClusterMap.isOfSystem(command[1]) else { return pipeline.reply(Self.noSuchTable) }
         let name = command.bytes(1)
-        ask(command, .kvDrop, .drop(name: command.text(1))) { session, slot, error in
+        ask(command, .kvDrop, .drop(name: command.text(1))) { [unowned self] slot, error in
             guard let error, error.code == .tableNotFound else {
-                return session.end(slot, error.map(session.failure(ofRequest:)))
+                return end(slot, error.map(pipeline.failure(ofRequest:)))
             }
-            session.pagedHashTables.drop(name, slot: slot, otherwise: error) { $0.end(slot, $1) }
+            pagedHashTables.drop(name, slot: slot, otherwise: error) { [unowned self] in
+                end(slot, $0)
+            }
         }
     }
 
     /// One request to the controller, with nothing else on this connection until `completion` has ended the slot.
     private func ask(
         _ command: ParsedCommand, _ id: CommandID, _ request: TableRequest,
-        _ completion: @escaping (ClientSession, _ slot: UInt32, DatabaseError?) -> Void
+        _ completion: @escaping (_ slot: UInt32, DatabaseError?) -> Void
     ) {
-        if let late = lateForControllers { return reply(late) }
-        postpone(command, .working)
-        let slot = openSlot(id)
+        if let late = pipeline.controllerTimeoutError { return pipeline.reply(late) }
+        pipeline.postpone(command, .working)
+        let slot = pipeline.openSlot(id)
         controllerRequests.send(
-            request, needing: id.spec.rights(onName: 0), for: Destination(client, slot, 0)
-        ) { completion($0, slot, $1) }
-    }
-
-    /// What a controller refuses while an operation works on the table it takes later.
-    static func refusal(_ error: DatabaseError) -> DatabaseError {
-        error.code == .refused ? DatabaseError(.overloaded, error.message) : error
+            request, needing: id.spec.rights(onName: 0), for: pipeline.destination(slot, 0)
+        ) { completion(slot, $0) }
     }
 
     private func end(_ slot: UInt32, _ error: DatabaseError?) {
-        count(.table, error?.code, slot: slot)
-        finish(slot) { writer in
+        pipeline.count(.table, error?.code, slot: slot)
+        pipeline.finish(slot) { writer in
             if let error { writer.error(error) } else { writer.ok() }
         }
     }
@@ -252,22 +265,26 @@ extension ClientSession {
     // MARK: Looking
 
     fileprivate func describe(_ command: ParsedCommand) {
-        if let named = clientTable(named: command[1]) { return reply { $0.describe(named) } }
+        if let named = keyspace.clientTable(named: command[1]) {
+            return pipeline.reply { $0.describe(named) }
+        }
         // kvctl 0.4 takes whatever this command describes for a table.
         let mayBeHash =
-            router.level >= .keyIntrospection && !profile.tableProbe.isProbing
+            router.level >= .keyIntrospection && !connection.profile.tableProbe.isProbing
             && pagedHashTables.mayExist(command[1])
-        if mayBeHash, !replies.ring.isEmpty { return postpone(command, .waitingForEarlier) }
-        guard isMapConfirmed else { return confirmMap(command) }
-        guard mayBeHash, let keys = router.core.map.table(of: .zero) else {
-            return reply(Self.noSuchTable)
+        if mayBeHash, !pipeline.replies.ring.isEmpty {
+            return pipeline.postpone(command, .waitingForEarlier)
         }
-        postpone(command, .working)
-        let (name, slot) = (command.text(1), openSlot(.kvDescribe))
+        guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+        guard mayBeHash, let keys = router.core.map.table(of: .zero) else {
+            return pipeline.reply(Self.noSuchTable)
+        }
+        pipeline.postpone(command, .working)
+        let (name, slot) = (command.text(1), pipeline.openSlot(.kvDescribe))
         pagedHashTables.find(command.bytes(1), slot: slot, otherwise: Self.noSuchTable) {
-            session, error in
-            session.count(.other, error?.code, slot: slot)
-            session.finish(slot) { writer in
+            [unowned self] error in
+            pipeline.count(.other, error?.code, slot: slot)
+            pipeline.finish(slot) { writer in
                 if let error { writer.error(error) } else { writer.describe(keys, forHash: name) }
             }
         }
@@ -327,32 +344,32 @@ extension RESPWriter {
 }
 
 extension QuorumTableOptions {
-    /// Reads the option of KV.CREATE at `place` if it is one of these: how many arguments it has.
-    fileprivate mutating func read(_ command: ParsedCommand, at place: Int) throws(DatabaseError)
+    /// Reads the option of KV.CREATE at `position` if it is one of these: how many arguments it has.
+    fileprivate mutating func read(_ command: ParsedCommand, at position: Int) throws(DatabaseError)
         -> Int
     {
-        if command.argument(place, is: "SLOPPY") {
+        if command.argument(position, is: "SLOPPY") {
             isSloppy = true
             return 1
         }
-        if command.argument(place, is: "WEAK") {
+        if command.argument(position, is: "WEAK") {
             isWeak = true
             return 1
         }
-        guard place + 1 < command.count else { return 0 }
+        guard position + 1 < command.count else { return 0 }
         func count(_ name: String) throws(DatabaseError) -> Int {
-            guard let count = command.integer(place + 1), count > 0 else {
+            guard let count = command.integer(position + 1), count > 0 else {
                 throw DatabaseError(.invalidRequest, "\(name) must be a number of replicas")
             }
             return Int(clamping: count)
         }
-        if command.argument(place, is: "WRITE") {
+        if command.argument(position, is: "WRITE") {
             writes = try count("WRITE")
-        } else if command.argument(place, is: "READ") {
+        } else if command.argument(position, is: "READ") {
             reads = try count("READ")
-        } else if command.argument(place, is: "CONFLICTS") {
-            conflicts = command.argument(place + 1, is: "KEEP") ? .keep : .last
-            guard conflicts == .keep || command.argument(place + 1, is: "LAST") else {
+        } else if command.argument(position, is: "CONFLICTS") {
+            conflicts = command.argument(position + 1, is: "KEEP") ? .keep : .last
+            guard conflicts == .keep || command.argument(position + 1, is: "LAST") else {
                 throw DatabaseError(.invalidRequest, "CONFLICTS must be LAST or KEEP")
             }
         } else {

@@ -1,5 +1,3 @@
-// ACL: who there is and what they may do, in the forms of Redis 7. Users belong to the cluster: `kvctl user` makes them.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -12,15 +10,15 @@ extension CommandTable {
                 name: "acl|whoami", arity: 2, group: .server, access: .nothing,
                 summary: "return the user of this connection"
             ) { session, _ in
-                let name = session.userName
-                session.reply { $0.bulk(name) }
+                let name = session.connection.userName
+                session.pipeline.reply { $0.bulk(name) }
             },
             CommandDefinition(
                 name: "acl|users", arity: 2, group: .server, access: .clients(.viewer),
                 summary: "list all user names"
             ) { session, _ in
-                let users = session.knownUsers
-                session.reply { writer in
+                let users = session.userCommands.knownUsers
+                session.pipeline.reply { writer in
                     writer.array(count: users.count)
                     for user in users { writer.bulk(user.name) }
                 }
@@ -29,8 +27,8 @@ extension CommandTable {
                 name: "acl|list", arity: 2, group: .server, access: .clients(.viewer),
                 summary: "list users with their permissions, without passwords"
             ) { session, _ in
-                let users = session.knownUsers
-                session.reply { writer in
+                let users = session.userCommands.knownUsers
+                session.pipeline.reply { writer in
                     writer.array(count: users.count)
                     for user in users { writer.bulk(user.line) }
                 }
@@ -38,18 +36,18 @@ extension CommandTable {
             CommandDefinition(
                 name: "acl|getuser", arity: 3, group: .server, access: .clients(.viewer),
                 form: "user", summary: "return a user's permissions, or nil"
-            ) { $0.describeUser($1) },
+            ) { $0.userCommands.describeUser($1) },
             CommandDefinition(
                 name: "acl|cat", arity: -2, group: .server, access: .nothing, form: "[category]",
                 summary: "list the command categories, or the commands in one category"
-            ) { $0.listCategories($1) },
+            ) { $0.userCommands.listCategories($1) },
         ]
         + [("setuser", "user [rule [rule ...]]"), ("deluser", "user [user ...]")].map {
             CommandDefinition(
                 name: "acl|\($0.0)", arity: -3, group: .server, access: .nothing, form: $0.1,
                 summary: "not supported: manage users with kvctl user"
             ) { session, _ in
-                session.reply(
+                session.pipeline.reply(
                     DatabaseError(
                         .invalidRequest,
                         "users belong to the cluster, not to one router: create, change and"
@@ -96,8 +94,13 @@ private struct ShownUser {
     }
 }
 
-extension ClientSession {
-    /// In order of name; without a role it knows itself alone.
+/// Runs the ACL subcommands that show the cluster's users.
+struct UserCommands {
+    let router: Router
+    let connection: Connection
+    let pipeline: Pipeline
+
+    /// Sorted by name. A user without a role sees only itself.
     fileprivate var knownUsers: [ShownUser] {
         let access = router.access
         var users = access.state.users.map {
@@ -114,17 +117,21 @@ extension ClientSession {
                     passwordCount: isOpen ? 0 : 1, isOpen: isOpen,
                     rules: [AccessRule(GlobPattern(Bytes("*".utf8)), .all)]))
         }
-        let isAllowed = has(.viewer)
-        return users.filter { isAllowed || $0.name == userName }.sorted { $0.name < $1.name }
+        let isAllowed = connection.has(.viewer)
+        return users.filter { isAllowed || $0.name == connection.userName }.sorted {
+            $0.name < $1.name
+        }
     }
 
     fileprivate func describeUser(_ command: ParsedCommand) {
         let name = command.text(2)
-        guard has(.viewer) || name == userName else { return refuseCommand("acl|getuser") }
-        guard let user = knownUsers.first(where: { $0.name == name }) else {
-            return reply { $0.null() }
+        guard connection.has(.viewer) || name == connection.userName else {
+            return pipeline.refuseCommand("acl|getuser")
         }
-        reply { writer in
+        guard let user = knownUsers.first(where: { $0.name == name }) else {
+            return pipeline.reply { $0.null() }
+        }
+        pipeline.reply { writer in
             writer.map(pairs: 6)
             writer.bulk("flags")
             writer.set(count: user.flags.count)
@@ -144,7 +151,7 @@ extension ClientSession {
     }
 
     fileprivate func listCategories(_ command: ParsedCommand) {
-        guard command.count <= 3 else { return refuseArity("acl|cat") }
+        guard command.count <= 3 else { return pipeline.refuseArity("acl|cat") }
         let names: [String]
         if command.count == 2 {
             names = Set(CommandTable.specs.flatMap(\.categories)).sorted()
@@ -152,13 +159,19 @@ extension ClientSession {
             let wanted = command.text(2).lowercased()
             names = CommandTable.specs.filter { $0.categories.contains(wanted) }.map(\.name)
             guard !names.isEmpty else {
-                return reply(
+                return pipeline.reply(
                     DatabaseError(.invalidRequest, "Unknown category '\(wanted.prefix(32))'"))
             }
         }
-        reply { writer in
+        pipeline.reply { writer in
             writer.array(count: names.count)
             for name in names { writer.bulk(name) }
         }
+    }
+}
+
+extension ClientSession {
+    fileprivate var userCommands: UserCommands {
+        UserCommands(router: router, connection: connection, pipeline: pipeline)
     }
 }

@@ -1,28 +1,28 @@
-// The WATCH, MULTI and EXEC state of one connection.
-
 import KVBase
 import RESP
 import ShardCore
 
+/// The WATCH, MULTI and EXEC state of one connection.
+///
 /// Commands are queued, then planned, then sent as one request. EXEC may plan and send several times.
-struct TransactionState {
+final class ClientTransaction {
     /// After MULTI, until EXEC has its result.
-    private(set) var isOpen = false
+    @exclusivity(unchecked) private(set) var isOpen = false
     /// The queued commands, encoded.
-    private(set) var commands: Bytes = []
-    private(set) var count = 0
+    @exclusivity(unchecked) private(set) var commands: Bytes = []
+    @exclusivity(unchecked) private(set) var count = 0
     /// A command was refused, so EXEC is too.
-    private(set) var isRefused = false
+    @exclusivity(unchecked) private(set) var isRefused = false
     /// Why the leader could not evaluate it, if it can be planned instead.
-    private(set) var evaluationFailure: EvaluationFailure?
+    @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
     /// Collects the operations while EXEC runs the queued commands.
-    private var draft: TransactionPlan?
+    @exclusivity(unchecked) private var draft: TransactionPlan?
     /// The operations of the last plan, which say where their responses belong.
-    private(set) var steps: [TransactionPlan.Step] = []
-    private var tables = TableRequests()
-    private var charges = TransactionCharges()
-    private(set) var watched: [WatchedKey] = []
-    private var failedWatches = FailedWatches()
+    @exclusivity(unchecked) private(set) var steps: [TransactionPlan.Step] = []
+    @exclusivity(unchecked) private var tables = TableRequests()
+    @exclusivity(unchecked) private var charges = TransactionCharges()
+    @exclusivity(unchecked) private(set) var watched: [WatchedKey] = []
+    @exclusivity(unchecked) private var failedWatches = FailedWatches()
 
     /// What counts against the router's input budget.
     var bufferedBytes: Int {
@@ -30,20 +30,24 @@ struct TransactionState {
     }
 
     /// Ends the transaction and all watches.
-    mutating func reset() {
+    func reset() {
         invariant(!isPlanning)
-        self = TransactionState()
+        (isOpen, commands, count, isRefused, evaluationFailure) = (false, [], 0, false, nil)
+        (steps, tables, charges) = ([], TableRequests(), TransactionCharges())
+        (watched, failedWatches) = ([], FailedWatches())
     }
 
     // MARK: Queueing
 
-    mutating func begin() {
+    var isQueueing: Bool { isOpen && !isPlanning }
+
+    func begin() {
         invariant(!isOpen && count == 0)
         isOpen = true
     }
 
     /// False if the transaction would be too large. A refused one discards its commands.
-    mutating func append(_ command: ParsedCommand) -> Bool {
+    func append(_ command: ParsedCommand) -> Bool {
         invariant(isOpen && !isPlanning)
         if isRefused { return true }
         guard count < Limits.atomicOperationsMax,
@@ -55,7 +59,7 @@ struct TransactionState {
     }
 
     /// Has no effect outside a transaction.
-    mutating func refuse() {
+    func refuse() {
         isRefused = isOpen
         commands = []
     }
@@ -65,9 +69,7 @@ struct TransactionState {
     var hasFailedWatch: Bool { failedWatches.abortsTransaction }
 
     /// Call for each command before any check.
-    mutating func observe(_ command: ParsedCommand) {
-        failedWatches.observe(command, isQueued: isOpen)
-    }
+    func observe(_ command: ParsedCommand) { failedWatches.observe(command, isQueued: isOpen) }
 
     /// False if EXEC would refuse that many keys.
     func canWatch(_ command: ParsedCommand) -> Bool {
@@ -76,7 +78,7 @@ struct TransactionState {
     }
 
     /// Returns the index of the command's first key.
-    mutating func beginWatch(_ command: ParsedCommand, in database: DatabaseID) -> Int {
+    func beginWatch(_ command: ParsedCommand, in database: DatabaseID) -> Int {
         invariant(!isOpen)
         defer {
             watched += command.names.map { WatchedKey(name: command.bytes($0), database: database) }
@@ -84,12 +86,10 @@ struct TransactionState {
         return watched.count
     }
 
-    mutating func recordWatch(_ index: Int, _ sequencer: Sequencer) {
-        watched[index].sequencer = sequencer
-    }
+    func recordWatch(_ index: Int, _ sequencer: Sequencer) { watched[index].sequencer = sequencer }
 
     /// After an error, all keys of the WATCH are left to `failedWatches`.
-    mutating func endWatch(from index: Int, succeeded: Bool) {
+    func endWatch(from index: Int, succeeded: Bool) {
         guard succeeded else { return watched.removeSubrange(index...) }
         for key in watched[index...] { failedWatches.confirm(key.name) }
     }
@@ -112,7 +112,7 @@ struct TransactionState {
     }
 
     /// `foundHash`: the result of the table request that interrupted the previous plan.
-    mutating func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
+    func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
         invariant(isOpen && !isRefused && !isPlanning)
         tables.endRequest(foundHash: foundHash)
         charges.beginPlan()
@@ -120,7 +120,7 @@ struct TransactionState {
     }
 
     /// `isCharged`: the cluster has quotas.
-    mutating func plan(
+    func plan(
         _ code: OperationCode, flags: OperationFlags, expected: Sequencer?,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
         for destination: Destination, isCharged: Bool
@@ -134,19 +134,17 @@ struct TransactionState {
     /// The size of the planned updates to a key.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
 
-    mutating func setEvaluationFailure(_ failure: EvaluationFailure?) {
-        evaluationFailure = failure
-    }
+    func setEvaluationFailure(_ failure: EvaluationFailure?) { evaluationFailure = failure }
 
-    mutating func cancelPlan() { draft = nil }
+    func cancelPlan() { draft = nil }
 
     /// Nil if the plan was cancelled.
-    mutating func endPlan() -> TransactionPlan? {
+    func endPlan() -> TransactionPlan? {
         steps = draft?.steps ?? []
         return draft.take()
     }
 
-    mutating func takeRequestCharges() -> [TransactionCharges.Item] { charges.takeRequests() }
+    func takeRequestCharges() -> [TransactionCharges.Item] { charges.takeRequests() }
 
     func responseCharges(sizes: some Sequence<Int>) -> [TransactionCharges.Item] {
         charges.responses(sizes: sizes)
@@ -156,10 +154,10 @@ struct TransactionState {
 
     func isHash(_ name: Bytes) -> Bool { tables.isHash(name) }
     /// False after too many requests for that name.
-    mutating func beginTableRequest(for name: Bytes) -> Bool { tables.beginRequest(for: name) }
-    mutating func resetTableRequests(for name: Bytes) { tables.resetAttempts(for: name) }
-    mutating func cancelTableRequest() { tables.cancelRequest() }
-    mutating func tryConversion(of name: Bytes) -> Bool { tables.tryConversion(of: name) }
+    func beginTableRequest(for name: Bytes) -> Bool { tables.beginRequest(for: name) }
+    func resetTableRequests(for name: Bytes) { tables.resetAttempts(for: name) }
+    func cancelTableRequest() { tables.cancelRequest() }
+    func tryConversion(of name: Bytes) -> Bool { tables.tryConversion(of: name) }
 }
 
 struct EvaluationFailure {

@@ -1,5 +1,3 @@
-// SLOWLOG and LATENCY: which commands took long, from what the router's metrics and its log know.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -16,20 +14,20 @@ extension CommandTable {
                 form: "[count]",
                 summary:
                     "return the latest slow log entries: id, time, microseconds, command, client"
-            ) { $0.tellSlowest($1) },
+            ) { $0.latencyCommands.listSlowCommands($1) },
             CommandDefinition(
                 name: "slowlog|len", arity: 2, group: .server, access: .nothing,
                 summary: "return the number of slow log entries"
             ) { session, _ in
                 let count = session.router.slowLog.entries.count
-                session.reply { $0.integer(Int64(count)) }
+                session.pipeline.reply { $0.integer(Int64(count)) }
             },
             CommandDefinition(
                 name: "slowlog|reset", arity: 2, group: .server, access: .role(.operator),
                 summary: "clear the slow log"
             ) { session, _ in
                 session.router.slowLog.clear()
-                session.reply { $0.ok() }
+                session.pipeline.reply { $0.ok() }
             },
         ]
         + container("latency", .server, "inspect command latency") + [
@@ -38,21 +36,21 @@ extension CommandTable {
                 form: "[kind [kind ...]]",
                 summary:
                     "return cumulative latency histograms: get, put, delete, list, table, other"
-            ) { $0.tellDurations($1) },
+            ) { $0.latencyCommands.listHistograms($1) },
             CommandDefinition(
                 name: "latency|latest", arity: 2, group: .server, access: .nothing,
                 summary: "always returns an empty list: latency events are not recorded"
-            ) { session, _ in session.reply { $0.array(count: 0) } },
+            ) { session, _ in session.pipeline.reply { $0.array(count: 0) } },
             CommandDefinition(
                 name: "latency|history", arity: 3, group: .server, access: .nothing, form: "event",
                 summary: "always returns an empty list: latency events are not recorded"
-            ) { session, _ in session.reply { $0.array(count: 0) } },
+            ) { session, _ in session.pipeline.reply { $0.array(count: 0) } },
             CommandDefinition(
                 name: "latency|graph", arity: 3, group: .server, access: .nothing, form: "event",
                 summary: "not supported: latency events are not recorded"
             ) { session, command in
                 let event = command.text(2).prefix(32)
-                session.reply(
+                session.pipeline.reply(
                     DatabaseError(
                         .invalidRequest, "No samples available for event '\(event)'"))
             },
@@ -60,12 +58,12 @@ extension CommandTable {
                 name: "latency|reset", arity: -2, group: .server, access: .nothing,
                 form: "[event [event ...]]",
                 summary: "always returns 0: latency events are not recorded"
-            ) { session, _ in session.reply { $0.integer(0) } },
+            ) { session, _ in session.pipeline.reply { $0.integer(0) } },
             CommandDefinition(
                 name: "latency|doctor", arity: 2, group: .server, access: .nothing,
                 summary: "return advice on diagnosing latency"
             ) { session, _ in
-                session.reply {
+                session.pipeline.reply {
                     $0.bulk(
                         "SLOWLOG GET lists slow commands, the router's log has their timings, and kvctl doctor checks the cluster.\n"
                     )
@@ -74,65 +72,24 @@ extension CommandTable {
         ]
 }
 
-extension ClientSession {
-    /// Tells the log of the command of a slot, which took long, and keeps it for SLOWLOG.
-    func noteSlow(
-        _ operation: OperationClass, _ result: CommandResult, _ serial: UInt32,
-        about subject: SlowLog.Subject?
-    ) {
-        let slot = replies[serial]
-        let map = router.core.map
-        let id = CommandID(rawValue: slot.kind)
-        var entry = SlowLog.Entry(
-            endedAt: router.host.wallClock / 1_000_000, took: router.now - slot.opened,
-            command: id.definition.canonicalName, operation: operation,
-            result: result, bytes: slot.answeredBytes, address: address.description,
-            clientName: Bytes(profile.shortName), user: userName)
-        let slow = router.core.slowOperation(of: Destination(client, serial, 0))
-        let table = map.tables[slow?.table ?? slot.table]?.name ?? ""
-        entry.table = table == Table.ofNames ? "" : table
-        // Behind the two bytes of its virtual range.
-        entry.key = Bytes(router.answeredKey.dropFirst(2).prefix(RequestRouter.keyBytesMax))
-        if let slow {
-            entry.key = slow.key
-            entry.stays = slow.stays.map {
-                SlowLog.Entry.Stay(
-                    node: $0.node == .none ? "" : map.nodes[$0.node]?.name ?? "\($0.node)",
-                    took: $0.took, reason: $0.reason)
-            }
-        }
-        if let subject {
-            entry.key = Bytes((subject.key ?? []).prefix(RequestRouter.keyBytesMax))
-            entry.script = String(decoding: subject.scriptDigest ?? [], as: UTF8.self)
-        }
-        if let (node, submitted) = router.answering {
-            entry.node = map.nodes[node]?.name ?? "\(node)"
-            entry.queued = submitted - slot.opened
-            entry.upstream = router.now - submitted
-        }
-        if router.receivesCosts, map.tables[slot.table]?.quorum == nil {
-            // The shards of a scan execute in parallel.
-            entry.executed = min(.microseconds(UInt64(slot.executedMicros)), entry.took)
-        }
-        if router.settings.redactsKeys, !entry.key.isEmpty { entry.key = Bytes("(redacted)".utf8) }
-        router.statistics.countSlow(operation)
-        router.slowLog.add(entry)
-        router.host.log(.slowRequest(entry))
-    }
+/// Runs SLOWLOG and LATENCY from the router's slow log and histograms.
+struct LatencyCommands {
+    let router: Router
+    let pipeline: Pipeline
 
-    fileprivate func tellSlowest(_ command: ParsedCommand) {
-        guard command.count <= 3 else { return refuseArity("slowlog|get") }
+    fileprivate func listSlowCommands(_ command: ParsedCommand) {
+        guard command.count <= 3 else { return pipeline.refuseArity("slowlog|get") }
         var count = 10
         if command.count == 3 {
             guard let wanted = command.integer(2), wanted >= -1 else {
-                return reply(
+                return pipeline.reply(
                     DatabaseError(
                         .invalidRequest, "count should be greater than or equal to -1"))
             }
             count = wanted < 0 ? .max : Int(wanted)
         }
         let entries = router.slowLog.entries.suffix(count).reversed()
-        reply { writer in
+        pipeline.reply { writer in
             writer.array(count: entries.count)
             for entry in entries {
                 writer.array(count: 6)
@@ -152,13 +109,13 @@ extension ClientSession {
         }
     }
 
-    fileprivate func tellDurations(_ command: ParsedCommand) {
+    fileprivate func listHistograms(_ command: ParsedCommand) {
         let wanted = (2..<command.count).map { command.text($0).lowercased() }
         let histograms = OperationClass.allCases
             .filter { wanted.isEmpty || wanted.contains($0.name) }
             .map { (name: $0.name, latencies: router.latencies(of: $0)) }
             .filter { $0.latencies.count > 0 }
-        reply { writer in
+        pipeline.reply { writer in
             writer.map(pairs: histograms.count)
             for histogram in histograms {
                 writer.bulk(histogram.name)
@@ -176,5 +133,11 @@ extension ClientSession {
                 }
             }
         }
+    }
+}
+
+extension ClientSession {
+    fileprivate var latencyCommands: LatencyCommands {
+        LatencyCommands(router: router, pipeline: pipeline)
     }
 }

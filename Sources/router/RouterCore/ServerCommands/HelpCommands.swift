@@ -1,5 +1,3 @@
-// COMMAND, HELP and KV.HELP: what there is to call, for programs and for people.
-
 import KVBase
 import LeaderCommands
 import RESP
@@ -12,54 +10,54 @@ extension CommandTable {
             name: "command", arity: -1, group: .server, access: .nothing,
             summary: "describe all supported commands"
         ) { session, command in
-            guard command.count == 1 else { return session.refuseSubcommand(command) }
-            session.describe(commands)
+            guard command.count == 1 else { return session.pipeline.refuseSubcommand(command) }
+            session.helpCommands.describe(commands)
         },
         .init(
             name: "command|count", arity: 2, group: .server, access: .nothing,
             summary: "return the number of supported commands"
-        ) { session, _ in session.reply { $0.integer(Int64(commands.count)) } },
+        ) { session, _ in session.pipeline.reply { $0.integer(Int64(commands.count)) } },
         .init(
             name: "command|list", arity: -2, group: .server, access: .nothing,
             form: "[FILTERBY MODULE|ACLCAT|PATTERN text]",
             summary: "list the names of the supported commands"
-        ) { $0.listCommands($1) },
+        ) { $0.helpCommands.listCommands($1) },
         .init(
             name: "command|info", arity: -2, group: .server, access: .nothing,
             form: "[name [name ...]]",
             summary: "return the arity, flags and key positions of commands"
         ) { session, command in
-            guard session.checkNames(command) else { return }
-            session.describe(
+            guard session.helpCommands.checkNames(command) else { return }
+            session.helpCommands.describe(
                 command.count == 2 ? commands : (2..<command.count).map { find(command[$0])?.spec })
         },
         .init(
             name: "command|docs", arity: -2, group: .server, access: .nothing,
             form: "[name [name ...]]",
             summary: "return command documentation, as shown by redis-cli"
-        ) { $0.documentCommands($1) },
+        ) { $0.helpCommands.documentCommands($1) },
         .init(
             name: "command|getkeys", arity: -3, group: .server, access: .nothing,
             form: "command [argument [argument ...]]",
             summary: "extract the key and table names from a given command"
-        ) { $0.findKeys($1, hasFlags: false) },
+        ) { $0.helpCommands.findKeys($1, hasFlags: false) },
         .init(
             name: "command|getkeysandflags", arity: -3, group: .server, access: .nothing,
             form: "command [argument [argument ...]]",
             summary: "return the keys and tables of a command, with access flags"
-        ) { $0.findKeys($1, hasFlags: true) },
+        ) { $0.helpCommands.findKeys($1, hasFlags: true) },
         .init(
             name: "command|help", arity: 2, group: .server, access: .nothing,
             summary: "show this help"
         ) {
-            $0.listSubcommands($1)
+            $0.helpCommands.listSubcommands($1)
         },
         .init(
             name: "kv.help", arity: 1, group: .rangekeeper, access: .nothing,
             summary: "show this help"
         ) {
             session, _ in
-            session.replyLines(
+            session.helpCommands.replyLines(
                 specs.filter { $0.group == .rangekeeper }.map { "\($0.usage): \($0.summary)" })
         },
     ]
@@ -73,21 +71,25 @@ extension CommandSpec {
     }
 }
 
-extension ClientSession {
+/// Runs COMMAND, KV.HELP and the HELP subcommands, which describe the command table.
+struct HelpCommands {
+    let router: Router
+    let pipeline: Pipeline
+
     // MARK: For programs
 
-    /// False after an error reply. Each name is answered at length: whoever repeats them by the thousand would hold up all others.
+    /// False after an error reply. Each name has a long reply, so thousands of repeats would delay other clients.
     fileprivate func checkNames(_ command: ParsedCommand) -> Bool {
         let (count, most) = (command.count - 2, CommandTable.specs.count)
         guard count > most else { return true }
-        reply(
+        pipeline.reply(
             DatabaseError(
                 .tooLarge, "\(count) command names given, but only \(most) commands exist"))
         return false
     }
 
     fileprivate func describe(_ specs: [CommandSpec?]) {
-        reply { writer in
+        pipeline.reply { writer in
             writer.array(count: specs.count)
             for spec in specs {
                 if let spec { Self.write(spec, &writer) } else { writer.null() }
@@ -124,17 +126,17 @@ extension ClientSession {
         if router.knowsLevel, router.level < .keyIntrospection {
             specs.removeAll { $0.name.hasPrefix("xinfo") }
         }
-        reply { writer in
+        pipeline.reply { writer in
             writer.array(count: specs.count)
             for spec in specs { writer.bulk(spec.name) }
         }
     }
 
-    /// Those that COMMAND LIST asks for; nil after an error reply.
+    /// Returns the commands that COMMAND LIST asks for; nil after an error reply.
     private func filteredCommands(_ command: ParsedCommand) -> [CommandSpec]? {
         if command.count == 2 { return CommandTable.specs }
         guard command.count == 5, command.argument(2, is: "FILTERBY") else {
-            refuseSyntax()
+            pipeline.refuseSyntax()
             return nil
         }
         if command.argument(3, is: "MODULE") { return [] }
@@ -145,10 +147,10 @@ extension ClientSession {
             }
         }
         guard command.argument(3, is: "PATTERN") else {
-            refuseSyntax()
+            pipeline.refuseSyntax()
             return nil
         }
-        guard let pattern = readPattern(wanted) else { return nil }
+        guard let pattern = pipeline.readPattern(wanted) else { return nil }
         return CommandTable.specs.filter { pattern.matches(Bytes($0.name.utf8)) }
     }
 
@@ -158,7 +160,7 @@ extension ClientSession {
     ]
 
     fileprivate func findKeys(_ command: ParsedCommand, hasFlags: Bool) {
-        func refuse(_ message: String) { reply(DatabaseError(.invalidRequest, message)) }
+        func refuse(_ message: String) { pipeline.reply(DatabaseError(.invalidRequest, message)) }
         guard let spec = CommandTable.find(command, from: 2)?.spec else {
             return refuse("Invalid command specified")
         }
@@ -166,15 +168,15 @@ extension ClientSession {
             return refuse("Invalid number of arguments specified for command")
         }
         let inner = command.dropFirst(2)
-        let places = spec.keyPositions(of: inner)
-        guard !places.isEmpty || spec.findKeys != nil else {
+        let positions = spec.keyPositions(of: inner)
+        guard !positions.isEmpty || spec.findKeys != nil else {
             return refuse("The command has no key arguments")
         }
-        reply { writer in
-            writer.array(count: places.count)
-            for (number, place) in places.enumerated() {
+        pipeline.reply { writer in
+            writer.array(count: positions.count)
+            for (number, position) in positions.enumerated() {
                 if hasFlags { writer.array(count: 2) }
-                writer.bulk(command[2 + place])
+                writer.bulk(command[2 + position])
                 guard hasFlags else { continue }
                 let rights = spec.rights(onName: number, of: inner)
                 let flags = Self.flags.filter { rights.contains($0.right) }
@@ -193,10 +195,10 @@ extension ClientSession {
             command.count == 2
             ? CommandTable.commands
             : (2..<command.count).compactMap { CommandTable.find(command[$0])?.spec }
-        reply { Self.write(docsOf: specs, &$0) }
+        pipeline.reply { Self.write(docsOf: specs, &$0) }
     }
 
-    /// Arguments are told where there are none, too: redis-cli prints `(null)` for what is missing.
+    /// Empty argument lists are sent too, since redis-cli prints `(null)` for what is missing.
     private static func write(docsOf specs: [CommandSpec], _ writer: inout RESPWriter) {
         writer.map(pairs: specs.count)
         for spec in specs {
@@ -223,18 +225,14 @@ extension ClientSession {
                 + CommandTable.subcommands(of: spec).flatMap { [$0.usage, "    \($0.summary)"] })
     }
 
-    func refuseSubcommand(_ command: ParsedCommand) {
-        let name = command.text(0).uppercased().prefix(32)
-        reply(
-            DatabaseError(
-                .invalidRequest,
-                "unknown subcommand '\(command.text(1).prefix(32))'. Try \(name) HELP."))
-    }
-
     fileprivate func replyLines(_ lines: [String]) {
-        reply { writer in
+        pipeline.reply { writer in
             writer.array(count: lines.count)
             for line in lines { writer.simple(line) }
         }
     }
+}
+
+extension ClientSession {
+    var helpCommands: HelpCommands { HelpCommands(router: router, pipeline: pipeline) }
 }

@@ -1,5 +1,3 @@
-// INFO: this router's figures under the names by which exporters and libraries look for them.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -12,13 +10,13 @@ extension CommandTable {
             name: "info", arity: -1, group: .server, access: .allNames,
             form: "[section [section ...]]",
             summary: "return statistics of this router"
-        ) { $0.tellInfo($1) },
+        ) { $0.infoCommands.reportInfo($1) },
         .init(
             name: "time", arity: 1, group: .server, access: .nothing,
             summary: "return the server time as Unix seconds and microseconds"
         ) { session, _ in
             let time = session.router.host.wallClock / 1_000
-            session.reply { writer in
+            session.pipeline.reply { writer in
                 writer.array(count: 2)
                 writer.bulk(String(time / 1_000_000))
                 writer.bulk(String(time % 1_000_000))
@@ -30,10 +28,10 @@ extension CommandTable {
 /// One part of INFO.
 private struct InfoSection: Sendable {
     var name: String
-    /// Told when no section is asked for.
+    /// It is included when no section is named.
     var isDefault = true
     var countsKeys = false
-    var lines: @Sendable (ClientSession) -> [(String, String)]
+    var lines: @Sendable (InfoCommands) -> [(String, String)]
 
     static let all = [
         InfoSection(name: "Server", lines: \.router.serverInfo),
@@ -50,8 +48,8 @@ private struct InfoSection: Sendable {
         },
         InfoSection(name: "Stats", lines: \.router.statsInfo),
         InfoSection(name: "Replication") { _ in [("role", "master"), ("connected_slaves", "0")] },
-        InfoSection(name: "CPU") { session in
-            let usage = session.router.host.processUsage
+        InfoSection(name: "CPU") { info in
+            let usage = info.router.host.processUsage
             return [
                 ("used_cpu_sys", decimal(usage.systemTime)),
                 ("used_cpu_user", decimal(usage.userTime)),
@@ -84,13 +82,24 @@ private func humanSize(_ byteCount: Int) -> String {
     return "\(byteCount)B"
 }
 
-extension ClientSession {
-    /// A count would reveal keys that the user may not read. Operators see the same in `kvctl database list`.
-    private var maySeeKeyCounts: Bool { hasEverywhere(.read) || has(.viewer) }
+/// Runs INFO, which reports this router's figures under the names by which exporters and libraries look for them.
+final class InfoCommands {
+    fileprivate let router: Router
+    private let connection: Connection
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
 
-    /// Of the keys and tables that its user may read.
+    init(_ connection: Connection, _ transaction: ClientTransaction, _ pipeline: Pipeline) {
+        router = pipeline.router
+        (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
+    }
+
+    /// A count would reveal keys that the user may not read. Operators see the same in `kvctl database list`.
+    private var maySeeKeyCounts: Bool { connection.hasEverywhere(.read) || connection.has(.viewer) }
+
+    /// Counts only the keys and tables that the user may read.
     fileprivate var keyspaceInfo: [(String, String)] {
-        let tables = readableTables
+        let tables = connection.readableTables
         var lines = [("tables", String(tables.count))]
         for database in DatabaseID.all {
             let counted = maySeeKeyCounts ? router.keyCounter.keyCount(of: database) : nil
@@ -127,7 +136,7 @@ extension ClientSession {
         return text
     }
 
-    fileprivate func tellInfo(_ command: ParsedCommand) {
+    fileprivate func reportInfo(_ command: ParsedCommand) {
         let wanted = (1..<command.count).map { command.text($0).lowercased() }
         let isAll = wanted.contains("all") || wanted.contains("everything")
         let isDefault = wanted.isEmpty || wanted.contains("default")
@@ -138,14 +147,14 @@ extension ClientSession {
         if needsCounts { router.keyCounter.refresh() }
         guard needsCounts, router.keyCounter.isWorthAwaiting, !transaction.isPlanning else {
             let text = infoText(sections)
-            return reply { $0.bulk(text) }
+            return pipeline.reply { $0.bulk(text) }
         }
-        let destination = Destination(client, openSlot(CommandTable.find(command)!), 0)
-        waitForEarlier()
+        let destination = pipeline.destination(pipeline.openSlot(CommandTable.find(command)!), 0)
+        pipeline.waitForEarlier()
         router.keyCounter.notify { [weak self] in
-            guard let self, isWaiting(for: destination) else { return }
+            guard let self, pipeline.isWaiting(for: destination) else { return }
             let text = infoText(sections)
-            finish(destination.slot) { $0.bulk(text) }
+            pipeline.finish(destination.slot) { $0.bulk(text) }
         }
     }
 
@@ -164,7 +173,7 @@ extension Router {
         let process = host.processIdentity
         let uptime = (now - startTime).count / 1_000_000_000
         return [
-            ("redis_version", ClientSession.compatibleVersion), ("redis_mode", "standalone"),
+            ("redis_version", ConnectionCommands.compatibleVersion), ("redis_mode", "standalone"),
             ("server_name", "rangekeeper"), ("rangekeeper_version", process.version),
             ("router_name", settings.name), ("os", "Linux"), ("arch_bits", "64"),
             ("process_id", String(process.processID)), ("run_id", process.runID),

@@ -1,5 +1,3 @@
-// CONFIG: the settings that tools and libraries ask for, by Redis's names.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -12,21 +10,21 @@ extension CommandTable {
                 name: "config|get", arity: -3, group: .server, access: .nothing,
                 form: "pattern [pattern ...]",
                 summary: "return the settings whose names match a pattern"
-            ) { $0.tellSettings($1) },
+            ) { $0.configCommands.listSettings($1) },
             CommandDefinition(
                 name: "config|set", arity: -4, group: .server, access: .nothing,
                 form: "name value [name value ...]",
                 summary: "not supported: change settings in the configuration file or with flags"
-            ) { session, _ in session.refuseSettings() },
+            ) { session, _ in session.configCommands.refuseSettings() },
             CommandDefinition(
                 name: "config|rewrite", arity: 2, group: .server, access: .nothing,
                 summary: "not supported: the router never rewrites its configuration file"
-            ) { session, _ in session.refuseSettings() },
+            ) { session, _ in session.configCommands.refuseSettings() },
             CommandDefinition(
                 name: "config|resetstat", arity: 2, group: .server, access: .nothing,
                 summary: "not supported: statistics cannot be reset while the router is running"
             ) { session, _ in
-                session.reply(
+                session.pipeline.reply(
                     DatabaseError(
                         .invalidRequest,
                         "CONFIG RESETSTAT is not supported: counters are not reset, because"
@@ -35,12 +33,16 @@ extension CommandTable {
         ]
 }
 
-extension ClientSession {
+/// Runs CONFIG, which shows tools and libraries the settings that they ask for, under the names of Redis.
+struct ConfigCommands {
+    let router: Router
+    let pipeline: Pipeline
+
     private static let settingPatternBytesMax = 16 << 10
 
-    fileprivate func tellSettings(_ command: ParsedCommand) {
+    fileprivate func listSettings(_ command: ParsedCommand) {
         guard command.byteCount <= Self.settingPatternBytesMax else {
-            return reply(
+            return pipeline.reply(
                 DatabaseError(
                     .tooLarge,
                     "CONFIG GET takes at most \(Self.settingPatternBytesMax >> 10) KiB of patterns")
@@ -48,7 +50,8 @@ extension ClientSession {
         }
         var patterns: [GlobPattern] = []
         for index in 2..<command.count {
-            guard let pattern = readPattern(Bytes(command.text(index).lowercased().utf8)) else {
+            guard let pattern = pipeline.readPattern(Bytes(command.text(index).lowercased().utf8))
+            else {
                 return
             }
             patterns.append(pattern)
@@ -56,7 +59,7 @@ extension ClientSession {
         let found = settings.filter { entry in
             patterns.contains { $0.matches(Bytes(entry.name.utf8)) }
         }
-        reply { writer in
+        pipeline.reply { writer in
             writer.map(pairs: found.count)
             for entry in found {
                 writer.bulk(entry.name)
@@ -86,10 +89,16 @@ extension ClientSession {
     }
 
     fileprivate func refuseSettings() {
-        reply {
+        pipeline.reply {
             $0.error(
                 "ERR",
                 "only CONFIG GET is supported; settings come from the configuration file and flags")
         }
+    }
+}
+
+extension ClientSession {
+    fileprivate var configCommands: ConfigCommands {
+        ConfigCommands(router: router, pipeline: pipeline)
     }
 }

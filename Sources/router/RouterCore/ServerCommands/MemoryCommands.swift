@@ -1,5 +1,3 @@
-// MEMORY: the size of a key or table, and the memory of the router.
-
 import CollectionCore
 import KVBase
 import LeaderCommands
@@ -20,16 +18,16 @@ extension CommandTable {
                     "return the size in bytes of a key and its value; for a table, an estimate"
                     + " from its first records",
                 traits: CommandTraits(operationClass: .list, handler: .scan, usesRecords: true)
-            ) { $0.measure($1) },
+            ) { $0.memoryCommands.measure($1) },
             CommandDefinition(
                 name: "memory|stats", arity: 2, group: .server, access: .nothing,
                 summary: "return the memory usage of this router"
-            ) { session, _ in session.tellMemory() },
+            ) { session, _ in session.memoryCommands.reportMemory() },
             CommandDefinition(
                 name: "memory|doctor", arity: 2, group: .server, access: .nothing,
                 summary: "return advice on memory and storage"
             ) { session, _ in
-                session.reply {
+                session.pipeline.reply {
                     $0.bulk(
                         "Values are stored on the nodes' disks, not in this router's memory:"
                             + " run kvctl doctor to diagnose storage problems.\n"
@@ -40,12 +38,12 @@ extension CommandTable {
                 name: "memory|malloc-stats", arity: 2, group: .server, access: .nothing,
                 summary: "allocator statistics are not collected"
             ) { session, _ in
-                session.reply { $0.bulk("Stats not supported for the current allocator") }
+                session.pipeline.reply { $0.bulk("Stats not supported for the current allocator") }
             },
             CommandDefinition(
                 name: "memory|purge", arity: 2, group: .server, access: .nothing,
                 summary: "accepted for Redis compatibility, but has no effect"
-            ) { session, _ in session.reply { $0.ok() } },
+            ) { session, _ in session.pipeline.reply { $0.ok() } },
         ]
 
     /// MEMORY USAGE from the record of a key alone, where no leader can measure its pages.
@@ -69,50 +67,68 @@ extension CommandTable {
     }()
 }
 
-extension ClientSession {
+/// Runs MEMORY, which reports the size of a key or table, and the memory of the router.
+final class MemoryCommands {
+    private let router: Router
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let scans: ScanExecutor
+    private let standalone: StandaloneProgram
+    private let dispatcher: CommandDispatcher
+
+    init(
+        _ keyspace: Keyspace, _ pipeline: Pipeline, _ scans: ScanExecutor,
+        _ standalone: StandaloneProgram, _ dispatcher: CommandDispatcher
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.pipeline, self.scans) = (keyspace, pipeline, scans)
+        (self.standalone, self.dispatcher) = (standalone, dispatcher)
+    }
+
     fileprivate func measure(_ command: ParsedCommand) {
         // A table's samples travel to the router, so it takes as few as Redis does.
-        var samples = isTable(command[2]) ? 5 : SizeSampling.defaultCount
+        var samples = keyspace.isTable(command[2]) ? 5 : SizeSampling.defaultCount
         if command.count > 3 {
             guard command.count == 5, command.argument(3, is: "SAMPLES"),
                 let wanted = command.integer(4), wanted >= 0
-            else { return refuseSyntax() }
+            else { return pipeline.refuseSyntax() }
             samples = wanted == 0 ? .max : Int(wanted)
         }
         let id = CommandTable.find(command)!
-        if isTable(command[2]) {
+        if keyspace.isTable(command[2]) {
             scans.estimateSize(of: command.bytes(2), samples: samples, id)
-        } else if router.level >= .keyIntrospection, keyRoute(command[2]) != nil {
+        } else if router.level >= .keyIntrospection, keyspace.keyRoute(command[2]) != nil {
             measureAtLeader(command, id, samples: samples)
         } else {
-            dispatcher.run(command, .keyMemoryUsage)
+            dispatcher.run(command, .keyMemoryUsage) { _ in }
         }
     }
 
     private func measureAtLeader(_ command: ParsedCommand, _ id: CommandID, samples: Int) {
-        postpone(command, .working)
-        let slot = openSlot(id)
+        pipeline.postpone(command, .working)
+        let slot = pipeline.openSlot(id)
         let request = StandaloneProgram.Request(
-            command: KeySize.measure(command.bytes(2), samples: samples), database: database,
+            command: KeySize.measure(command.bytes(2), samples: samples),
+            database: keyspace.database,
             isWrite: false)
         let subject = SlowLog.Subject(key: command.bytes(2))
-        standalone.run(request, slot: slot) { session, result in
+        standalone.run(request, slot: slot) { [unowned self] result in
             switch result {
             // The reply is in RESP2, whose null differs from that of RESP3.
             case .success(let reply) where (try? RESPReply(parsing: reply)) == .null:
-                session.count(id.traits.operationClass, nil, slot: slot, about: subject)
-                session.finish(slot) { $0.null() }
+                pipeline.count(id.traits.operationClass, nil, slot: slot, about: subject)
+                pipeline.finish(slot) { $0.null() }
             case .success(let reply):
-                session.programSender.finish(slot, with: reply, about: subject)
+                pipeline.finish(slot, with: reply, about: subject)
             case .failure(var error):
                 if error.code == .unknownOutcome { error.code = .unavailable }
-                session.count(id.traits.operationClass, error.code, slot: slot, about: subject)
-                session.finish(slot) { $0.error(error) }
+                pipeline.count(id.traits.operationClass, error.code, slot: slot, about: subject)
+                pipeline.finish(slot) { $0.error(error) }
             }
         }
     }
 
-    fileprivate func tellMemory() {
+    fileprivate func reportMemory() {
         let usage = router.host.processUsage
         let facts = [
             ("peak.allocated", Int64(usage.peakBytes)),
@@ -120,7 +136,7 @@ extension ClientSession {
             ("clients.normal", Int64(router.clients.unreadBytes)),
             ("keys.count", Int64(router.core.map.clientTables.count)),
         ]
-        reply { writer in
+        pipeline.reply { writer in
             writer.map(pairs: facts.count)
             for (name, value) in facts {
                 writer.bulk(name)

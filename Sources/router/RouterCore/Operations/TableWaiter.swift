@@ -1,0 +1,229 @@
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+import ValueCore
+import WireProtocol
+
+/// Defers a command until its table exists or a controller has confirmed the map, and then has it run again.
+final class TableWaiter {
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
+    private let controllerRequests: ControllerRequests
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline, _ evaluation: EvaluationPolicy,
+        _ controllerRequests: ControllerRequests
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
+        (self.pipeline, self.evaluation) = (pipeline, evaluation)
+        self.controllerRequests = controllerRequests
+    }
+
+    /// Runs the command again once the table of the selected database exists.
+    func awaitKeyspace(_ command: ParsedCommand) {
+        awaitTable(command, keyspace.database.encodedTableName)
+    }
+
+    /// Whether the command's name, which is no table, is known to be an inline hash.
+    func isKnownHash(_ command: ParsedCommand) -> Bool {
+        transaction.isPlanning ? transaction.isHash(command.bytes(1)) : pipeline.isHashFound
+    }
+
+    /// Waits until the command's name is a table, which is created or converted from an inline
+    /// hash.
+    func awaitOwnTable(_ command: ParsedCommand) {
+        let name = command.bytes(1)
+        guard !transaction.isPlanning || transaction.beginTableRequest(for: name) else {
+            return pipeline.abortTransaction(
+                DatabaseError(.unavailable, "a table could not be created; nothing was applied"))
+        }
+        awaitTable(command, name, isHash: isKnownHash(command))
+        // It was refused at once, and planning goes on.
+        if transaction.isPlanning { transaction.cancelTableRequest() }
+    }
+
+    /// Waits for a table to be created, then executes the command again. `isHash`: it is converted from an
+    /// inline hash.
+    func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
+        // Converting a hash creates no new key, and a database's table has no owner.
+        let wanted: TablePermissions =
+            isHash || name.withUnsafeBytes(ClusterMap.isOfSystem) ? [] : .create
+        guard wanted.isEmpty || name.withUnsafeBytes({ pipeline.checkPermissions(wanted, on: $0) })
+        else {
+            return
+        }
+        if let late = pipeline.controllerTimeoutError { return failWithoutWaiting(late) }
+        guard pipeline.deferred.attemptCreation(of: name) else {
+            return failWithoutWaiting(
+                DatabaseError(
+                    .unavailable,
+                    "the table was created, but this router does not see it yet; nothing applied, try again"
+                ))
+        }
+        pipeline.postpone(command, .waitingForTable)
+        let objection: () -> DatabaseError? = { [weak self] in
+            guard let self, pipeline.mode == .waitingForTable else { return .inputEnded }
+            var isDenied =
+                !wanted.isEmpty
+                && name.withUnsafeBytes { connection.denial(of: wanted, on: $0) != nil }
+            CommandReader.read(pipeline.deferred.command) {
+                if connection.currentDenial(of: $0) != nil { isDenied = true }
+            }
+            return isDenied ? .permissionWithdrawn : nil
+        }
+        router.ensureTable(name, isHash: isHash, unless: objection) { [weak self] error in
+            guard let self, pipeline.mode == .waitingForTable else { return }
+            guard let error else { return pipeline.proceed() }
+            if error.code == .tableExists {
+                if isHash, transaction.isOpen, evaluation.takesHashes,
+                    let refusal = evaluation.planDidMeetPagedHash()
+                {
+                    return pipeline.giveUp(refusal)
+                }
+                // The name was not looked up because the command is part of EXEC, or another client changed it first, or
+                // the hash has pages by now, which a lookup will show.
+                pipeline.deferred.learn(isHash: !isHash || !evaluation.takesHashes)
+                return pipeline.proceed()
+            }
+            if error.code == .tableNotFound {
+                // The hash that was to be converted was deleted or moved meanwhile.
+                pipeline.deferred.learn(isHash: false)
+                // A busy key can lose this race repeatedly, so the deadline limits it instead of a count.
+                if isHash, let since = pipeline.deferred.waitingSince,
+                    router.now - since < router.core.tuning.requestDeadline
+                {
+                    pipeline.deferred.resetAttempts()
+                    transaction.resetTableRequests(for: name)
+                }
+                return pipeline.proceed()
+            }
+            // Whatever became of the table, the record was not written.
+            let reported = error.code == .refused ? error : pipeline.failure(ofCreation: error)
+            pipeline.giveUp(
+                reported.code == .unknownOutcome
+                    ? DatabaseError(
+                        .unavailable, "cannot create the table for this write: \(error.message)")
+                    : reported)
+        }
+    }
+
+    /// Executes the command again when its hash has become a table, or is known to stay as it is.
+    func awaitGrowth(_ command: ParsedCommand) {
+        pipeline.postpone(command, .waitingForTable)
+        router.grow(command.bytes(1)) { [weak self] in
+            guard let self, pipeline.mode == .waitingForTable else { return }
+            pipeline.deferred.learn(isHash: true)
+            pipeline.proceed()
+        }
+    }
+
+    /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
+    /// may have it.
+    func awaitTableOfHash(_ table: TableID) {
+        router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
+            guard let self, pipeline.mode == .working, transaction.isOpen else { return }
+            if keyspace.isAppearing(table), pipeline.timeoutError(since: connection.openedAt) == nil
+            {
+                awaitTableOfHash(table)
+            } else {
+                pipeline.startOver()
+            }
+        }
+    }
+
+    // MARK: Confirming the map
+
+    func refuseLevel(_ command: ParsedCommand) {
+        guard router.knowsLevel || pipeline.isMapConfirmed else { return confirmMap(command) }
+        pipeline.reply(.needsFormatVersion2)
+    }
+
+    /// Executes the command again when the map is at least as new as now.
+    func confirmMap(_ command: ParsedCommand, deletesData: Bool = false) {
+        // Where there is a table of names, a name that is too long is refused when it is sent.
+        do throws(DatabaseError) {
+            if command.count > 1 { try command.checkRecordSize(at: 1) }
+        } catch {
+            return pipeline.reply(error)
+        }
+        if let late = pipeline.controllerTimeoutError { return failWithoutWaiting(late) }
+        router.statistics.unknownTables += 1
+        pipeline.postpone(command, .waitingForTable)
+        confirmMap(deletesData: deletesData)
+    }
+
+    /// `claimant`: the table that has the name, if that is known.
+    private func confirmMap(claimant: TableID = .none, deletesData: Bool = false) {
+        let confirmed: (DatabaseError?) -> Void = { [weak self] error in
+            guard let self, pipeline.mode == .waitingForTable else { return }
+            if let error {
+                pipeline.deadline.controllerDidTimeOut()
+                pipeline.giveUp(
+                    DatabaseError(
+                        .unavailable,
+                        "cannot look up the table: no controller is available: \(error.message)"))
+            } else if keyspace.isAppearing(claimant) {
+                awaitAppearance(of: claimant)
+            } else {
+                pipeline.deferred.confirmMap()
+                pipeline.proceed()
+            }
+        }
+        guard claimant == .none else { return router.ask(about: claimant, confirmed) }
+        guard !deletesData else { return controllerRequests.confirmMapForFlush(confirmed) }
+        router.host.request(.confirmMap, for: nil, unless: nil, confirmed)
+    }
+
+    /// Executes the command again when the table has been created. The fields of the inline hash are in it
+    /// already, and must not seem missing.
+    private func awaitAppearance(of table: TableID) {
+        guard keyspace.isAppearing(table) else { return pipeline.proceed() }
+        guard pipeline.timeoutError(since: connection.openedAt) == nil else {
+            return pipeline.giveUp(.conversionPending)
+        }
+        router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
+            guard let self, pipeline.mode == .waitingForTable else { return }
+            awaitAppearance(of: table)
+        }
+    }
+
+    func nameLookupDidEnd(_ slot: UInt32, _ answer: OperationAnswer) {
+        let claimant = answer.claimant
+        let kind = (try? answer.storedValue())?.kind
+        let error =
+            answer.databaseError
+            ?? (answer.isFound && ![.hash, .pagedHash, .table].contains(kind) ? .wrongKind : nil)
+        // Without an error the command has a slot of its own when it is executed again.
+        pipeline.finish(slot) { writer in
+            if let error { writer.error(error) }
+        }
+        // The map has the table by now, or a controller does.
+        if let claimant { return confirmMap(claimant: claimant) }
+        if error != nil {
+            pipeline.deferred.discard()
+        } else if answer.isFound {
+            pipeline.deferred.learn(isHash: true)
+            if kind == .pagedHash { pipeline.deferred.requireEvaluation() }
+        } else {
+            pipeline.deferred.confirmMap()
+        }
+        pipeline.proceed()
+    }
+
+    /// Within EXEC the whole transaction fails, since an outage must not commit only a part of it.
+    private func failWithoutWaiting(_ error: DatabaseError) {
+        if transaction.isPlanning {
+            pipeline.abortTransaction(error)
+        } else {
+            pipeline.reply(error)
+        }
+    }
+}

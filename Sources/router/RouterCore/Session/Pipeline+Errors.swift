@@ -1,0 +1,78 @@
+// Checks that several kinds of commands share, and their error replies.
+
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+
+extension Pipeline {
+    func refuseArity(_ name: String) { reply(.wrongArity(name)) }
+
+    func refuseSyntax() { reply(.syntax) }
+
+    /// Nil after an error reply.
+    func readPattern(_ bytes: Bytes) -> GlobPattern? {
+        do throws(DatabaseError) {
+            return try GlobPattern(validating: bytes)
+        } catch {
+            reply(error)
+            return nil
+        }
+    }
+
+    func refuseSubcommand(_ command: ParsedCommand) {
+        let name = command.text(0).uppercased().prefix(32)
+        reply(
+            DatabaseError(
+                .invalidRequest,
+                "unknown subcommand '\(command.text(1).prefix(32))'. Try \(name) HELP."))
+    }
+
+    /// CLIENT LIST shows these between spaces. False after an error reply.
+    func checkWord(_ word: Bytes, _ what: String) -> Bool {
+        if word.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) { return true }
+        reply(
+            DatabaseError(
+                .invalidRequest,
+                "\(what) cannot contain spaces, newlines or special characters."))
+        return false
+    }
+
+    /// Rejects an unauthenticated client.
+    func refuseUnauthenticated() {
+        guard !router.access.isUntold else { return reply(AccessPolicy.untold) }
+        router.statistics.count(connection.authentication.isBarred ? .plainText : .login)
+        reply { writer in
+            if connection.authentication.isBarred {
+                writer.error("NOAUTH", Connection.needsTLS)
+            } else {
+                writer.error("NOAUTH", "Authentication required.")
+            }
+        }
+    }
+
+    /// Checks the client's permissions for a command. Returns false after replying with an error.
+    func checkPermissions(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        guard let denial = connection.denial(of: command, id) else { return true }
+        refuse(denial)
+        return false
+    }
+
+    /// Checks permissions that depend on execution: `perhaps` in the command's `CommandAccess`.
+    func checkPermissions(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
+        guard let denial = connection.denial(of: wanted, on: name) else { return true }
+        refuse(denial)
+        return false
+    }
+
+    func refuseCommand(_ name: String) { refuse(.command(name)) }
+
+    /// `slot`: that of the command, if it has one already.
+    func refuse(_ denial: Denial, in slot: UInt32? = nil) {
+        connection.recordRefusal(.rights, denial.reason)
+        func write(_ writer: inout RESPWriter) {
+            denial.write(user: connection.userName, into: &writer)
+        }
+        if let slot { finish(slot, write) } else { reply(write) }
+    }
+}

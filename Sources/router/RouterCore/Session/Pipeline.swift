@@ -1,0 +1,525 @@
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+
+/// Takes the response to an operation, whether a node or the router itself has produced it.
+protocol ResponseReceiver: AnyObject {
+    func receive(_ destination: Destination, _ answer: OperationAnswer)
+    func receive(_ destination: Destination, _ error: DatabaseError)
+}
+
+/// The only calls that lead from a `Pipeline` up to the executors that use it. Ordinary reads and writes make none.
+protocol PipelineDelegate: ResponseReceiver {
+    /// The running barrier is abandoned, so executors must forget its slots.
+    func pipelineWillDropSlots()
+    func pipelineDidFinishScan()
+    /// Blocked commands must time out now.
+    func pipelineWillClose()
+}
+
+/// The commands of one connection that are in flight: their reply slots, and whether the next command may start.
+///
+/// A data command opens a slot and submits operations, whose responses arrive in any order. Commands on whole tables
+/// are barriers: they run alone. A command that cannot start yet is deferred, and runs again from its bytes.
+final class Pipeline {
+    typealias Mode = SessionLifecycle.Mode
+
+    let router: Router
+    let connection: Connection
+    let client: UInt32
+    let replies = ReplyQueue()
+    let recorder: CallRecorder
+    /// Not `weak`, which would slow down all reference counting of the delegate.
+    unowned var delegate: (any PipelineDelegate)?
+    private let transaction: ClientTransaction
+
+    // These never call out, so accesses cannot overlap.
+    @exclusivity(unchecked) private var lifecycle: SessionLifecycle
+    @exclusivity(unchecked) private var flow = FlowControl()
+    @exclusivity(unchecked) var deferred = DeferredCommand()
+    @exclusivity(unchecked) var deadline: PipelineDeadline
+
+    // Executors keep these current, so that the pipeline need not know them.
+    /// The slot of the command that is being replayed right now. Its reply goes there instead of to a new slot.
+    @exclusivity(unchecked) var replayedSlot: UInt32?
+    @exclusivity(unchecked) var scanSlot: UInt32?
+    /// The oldest slot's reply continues in the next turn.
+    @exclusivity(unchecked) var hasPartialReply = false
+    @exclusivity(unchecked) var hasPendingReplays = false
+    @exclusivity(unchecked) var hasPendingPrograms = false
+    /// The size of the values that have arrived for replies that are not yet complete.
+    @exclusivity(unchecked) var collectedBytes = 0
+
+    init(_ connection: Connection, _ transaction: ClientTransaction) {
+        (router, client) = (connection.router, connection.client)
+        (self.connection, self.transaction) = (connection, transaction)
+        recorder = CallRecorder(connection, transaction)
+        lifecycle = SessionLifecycle(now: connection.router.now)
+        deadline = PipelineDeadline(now: connection.router.now)
+    }
+
+    /// Commands have a slot, and wait for the end of the turn to be sent.
+    private var hasPendingCommands: Bool { hasPendingReplays || hasPendingPrograms }
+
+    var mode: Mode { lifecycle.mode }
+    var isClosed: Bool { lifecycle.isClosed }
+    var version: RESPVersion { replies.version }
+    var isMapConfirmed: Bool { deferred.isMapConfirmed }
+    var isHashFound: Bool { deferred.isHashFound }
+
+    /// The client has closed the connection or only its own side, which look the same, or the router is stopping.
+    var hasInputEnded: Bool { lifecycle.isDraining }
+
+    var wantsInput: Bool { lifecycle.wantsInput }
+
+    /// What must hold at the end of every turn.
+    var violatedInvariant: String? {
+        if transaction.isPlanning || replayedSlot != nil { return "a command outlasted its turn" }
+        if mode == .waitingForTable, deferred.isEmpty { return "no command waits for the table" }
+        if mode == .waitingForEarlier || mode == .working, replies.ring.isEmpty {
+            return "the session waits, but no command is in flight"
+        }
+        return replies.violatedInvariant
+    }
+
+    // MARK: Admitting commands
+
+    func beginCommand(byteCount: Int) { flow.beginCommand(byteCount: byteCount) }
+
+    /// Returns whether the next command may follow.
+    func endCommand() -> Bool {
+        if replies.delivery == .skipping { endSkip() }
+        if mode == .open, FlowControl.isFull(replies) { lifecycle.enter(.congested) }
+        return mode == .open
+    }
+
+    /// The client has left so many replies unread that `refusesUnread` must check each command.
+    var isRefusing: Bool { flow.isRefusing }
+
+    /// True after an error reply. A transaction is refused only at EXEC, since its commands must not run without MULTI.
+    /// SELECT and RESET are never refused, since later commands would run in the wrong database.
+    func refusesUnread(_ command: ParsedCommand) -> Bool {
+        let isExempt =
+            transaction.isOpen
+            ? !command.argument(0, is: "EXEC")
+            : command.argument(0, is: "MULTI") || command.argument(0, is: "SELECT")
+                || command.argument(0, is: "RESET")
+        guard !isExempt, flow.keepsRefusing(unread: connection.transport.pendingWriteBytes) else {
+            return false
+        }
+        recorder.begin(CommandTable.find(command))
+        reject(FlowControl.tooManyUnread)
+        return true
+    }
+
+    // MARK: Slots
+
+    /// Opens the slot of a command that has `parts` operations.
+    func openSlot(_ id: CommandID, parts: Int = 1, hasValues: Bool = false) -> UInt32 {
+        if let reopened = replayedSlot {
+            replies.reopen(reopened, parts: parts)
+            return reopened
+        }
+        let hasValues = hasValues || id.traits.returnsValues
+        return replies.open(
+            kind: id.rawValue, parts: parts, weight: flow.weight(values: hasValues ? parts : 0),
+            now: deferred.waitingSince ?? router.now)
+    }
+
+    func destination(_ slot: UInt32, _ part: UInt32) -> Destination {
+        Destination(client: client, slot: slot, part: part)
+    }
+
+    func commandID(_ slot: UInt32) -> CommandID { CommandID(rawValue: replies[slot].kind) }
+
+    /// Whether the destination's slot still exists. False after closing, when another session may have its number.
+    func isWaiting(for destination: Destination) -> Bool {
+        !isClosed && replies.contains(destination.slot)
+    }
+
+    /// Completes an operation that no node responds to, before this call returns.
+    func respond(_ destination: Destination, _ answer: OperationAnswer) {
+        delegate?.receive(destination, answer)
+    }
+
+    func respond(_ destination: Destination, _ error: DatabaseError) {
+        delegate?.receive(destination, error)
+    }
+
+    /// Drops the slots and replies of the running barrier.
+    func dropSlots() {
+        delegate?.pipelineWillDropSlots()
+        replies.removeSlots()
+        transaction.cancelPlan()
+        recorder.reset()
+    }
+
+    /// Reads and writes in flight for longer than `time`. Scans and table commands are left out: they may take long.
+    func requestsWaiting(over time: Nanoseconds, except isBlocked: (UInt32) -> Bool) -> UInt64 {
+        var count: UInt64 = 0
+        for offset in 0..<UInt32(replies.ring.count) {
+            let serial = replies.ring.head &+ offset
+            guard router.now - replies[serial].opened > time else { break }
+            guard replies.ring.isOpen(serial), !isBlocked(serial) else { continue }
+            let traits = commandID(serial).traits
+            switch traits.operationClass {
+            case .get, .put, .delete: count += 1
+            case .other: count += traits.handler == .transaction ? 1 : 0
+            case .list, .table: break
+            }
+        }
+        return count
+    }
+
+    // MARK: Replies
+
+    /// Counts a command that has ended.
+    func count(
+        _ operation: OperationClass, _ error: ErrorCode?, slot: UInt32,
+        about subject: SlowLog.Subject? = nil
+    ) {
+        let result = error.map { CommandResult($0) } ?? .ok
+        lifecycle.didServe()
+        router.statistics.count(operation, result)
+        if router.observe(operation, since: replies[slot].opened) {
+            recorder.recordSlow(
+                operation, result, replies[slot], at: destination(slot, 0), about: subject)
+        }
+    }
+
+    /// Writes the slot's reply, which is sent after those of earlier slots.
+    func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
+        let (id, opened) = (commandID(slot), replies[slot].opened)
+        var error: String?
+        let isReady = replies.finish(slot) { error = $0.errorWord(writtenBy: body) }
+        if let error { recorder.didWriteError(error) }
+        recorder.didFinish(id, opened: opened, isError: error != nil)
+        guard isReady else { return }
+        scheduleFlush()
+        if mode != .open || hasPendingCommands { maybeResume() }
+    }
+
+    /// Counts and finishes a command whose reply a leader has encoded.
+    func finish(_ slot: UInt32, with reply: Bytes, about subject: SlowLog.Subject) {
+        let isError = reply.first == UInt8(ascii: "-")
+        count(
+            commandID(slot).traits.operationClass, isError ? .invalidRequest : nil, slot: slot,
+            about: subject)
+        finish(slot) { writer in
+            reply.withUnsafeBytes { writer.append(encoded: $0) }
+        }
+    }
+
+    /// Writes a part of the oldest slot's reply, to be sent in this turn. `finish` writes the last part.
+    func writePart(_ body: (inout RESPWriter) -> Void) {
+        replies.write(body)
+        scheduleFlush()
+    }
+
+    /// Answers the running command without asking a node.
+    func reply(_ body: (inout RESPWriter) -> Void) {
+        if let reopened = replayedSlot {
+            finish(reopened, body)
+        } else if replies.ring.isEmpty {
+            var error: String?
+            writePart { error = $0.errorWord(writtenBy: body) }
+            if let error { recorder.didWriteError(error) }
+            recorder.didReply(isError: error != nil)
+        } else {
+            finish(replies.open(kind: CommandID.other.rawValue, now: router.now), body)
+        }
+    }
+
+    func reply(_ error: DatabaseError) {
+        router.statistics.count(.other, CommandResult(error.code))
+        reply { $0.error(error) }
+    }
+
+    /// Fails a command that has had no effect. Within a transaction that command must be EXEC.
+    func reject(_ error: DatabaseError) {
+        if transaction.isOpen { transaction.reset() }
+        reply(error)
+    }
+
+    /// Answers EXEC with `error`, or with the null reply of a changed watched key if that is nil.
+    func abortTransaction(_ error: DatabaseError?) {
+        count(.other, error?.code ?? .conditionFailed, slot: replies.ring.head)
+        if error == nil { router.errorStatistics.recordWatchConflict() }
+        dropSlots()
+        transaction.reset()
+        reply { writer in
+            if let error { writer.error(error) } else { writer.nullArray() }
+        }
+        maybeResume()
+    }
+
+    func setReplies(_ wanted: ReplyQueue.Delivery) {
+        invariant(replies.ring.isEmpty, "the setting must not affect earlier commands")
+        send(replies.setDelivery(wanted))
+    }
+
+    /// The command after a skipped one waits until the skipped reply has been dropped.
+    func endSkip() {
+        guard mode == .open else { return }
+        if replies.ring.isEmpty { setReplies(.on) } else { waitForEarlier() }
+    }
+
+    private func scheduleFlush() {
+        // After closing, another session may have the client number.
+        if lifecycle.scheduleFlush(), !isClosed { router.clients.scheduleFlush(client) }
+    }
+
+    /// Returns whether a data command is among those that were answered in this turn.
+    func beginFlush() -> Bool { lifecycle.beginFlush(isPartial: hasPartialReply, now: router.now) }
+
+    /// Sends the turn's replies. Returns false if the connection closes with them.
+    func flush() -> Bool {
+        let bytes = replies.takeReady()
+        router.statistics.sentBytes += UInt64(bytes.count)
+        connection.profile.sentBytes += UInt64(bytes.count)
+        if mode == .closing, replies.ring.isEmpty {
+            connection.transport.close(after: bytes)
+            return false
+        }
+        send(consume bytes)
+        return true
+    }
+
+    /// Consumes the bytes, so that the transport can hand their memory back.
+    private func send(_ bytes: consuming Bytes) {
+        guard !bytes.isEmpty else { return }
+        replies.reuse(connection.transport.write(bytes))
+        flow.didWrite(unread: connection.transport.pendingWriteBytes)
+    }
+
+    // MARK: Waiting
+
+    /// Defers the command. No later one runs before it.
+    func postpone(_ command: ParsedCommand, _ mode: Mode) {
+        invariant(mode == .waitingForEarlier || mode == .waitingForTable || mode == .working)
+        lifecycle.enter(mode)
+        if mode == .waitingForTable { deferred.beginWait(now: router.now) }
+        // EXEC is deferred already, and starts over.
+        if transaction.isPlanning { dropSlots() } else { deferred.store(command) }
+    }
+
+    /// The running command runs alone until it is answered.
+    func beginBarrier() { lifecycle.enter(.working) }
+
+    /// The next command waits until the running one and all before it are answered.
+    func waitForEarlier() { lifecycle.enter(.waitingForEarlier) }
+
+    /// The same for a replayed command, during which the session may be reading or waiting for something else.
+    func suspendUntilAnswered() {
+        guard mode == .open || mode == .congested else { return }
+        waitForEarlier()
+        connection.transport.pauseReading()
+    }
+
+    /// Ends the wait. The deferred command runs at the end of the turn.
+    func proceed() {
+        lifecycle.enter(.open)
+        markResumable()
+    }
+
+    /// Restarts the running barrier, because the keys or the map that it relied on have changed.
+    func startOver() {
+        dropSlots()
+        guard timeoutError(since: connection.openedAt) == nil else { return giveUp(.keepsChanging) }
+        proceed()
+    }
+
+    /// Starts the running barrier over, as a program.
+    func restartAsProgram() {
+        dropSlots()
+        deferred.requireEvaluation()
+        proceed()
+    }
+
+    /// Fails the deferred command.
+    func giveUp(_ error: DatabaseError) {
+        deferred.discard()
+        deferred.resetAttempts()
+        reject(error)
+        proceed()
+    }
+
+    func markResumable() { if lifecycle.scheduleResume() { router.clients.scheduleResume(client) } }
+
+    /// Call when slots have finished.
+    func maybeResume() {
+        if hasPendingCommands { markResumable() }
+        switch mode {
+        case .waitingForEarlier where replies.ring.isEmpty: markResumable()
+        case .congested where FlowControl.hasRoom(replies): markResumable()
+        case .working where replies.ring.isEmpty:
+            endScan()
+            deferred.discard()
+            proceed()
+        case .closing: closeIfFlushed()
+        default: break
+        }
+    }
+
+    /// Returns false if buffered commands must not run any more.
+    func beginResume() -> Bool { lifecycle.beginResume() }
+
+    /// Returns whether commands may run again, because what the pipeline waited for has happened.
+    func endWait() -> Bool {
+        switch mode {
+        // A replayed scan leaves its state behind.
+        case .waitingForEarlier where replies.ring.isEmpty: endScan()
+        case .congested where FlowControl.hasRoom(replies):
+            guard !hasTooManyUnread else {
+                watchReader()
+                return false
+            }
+        case .open: break
+        default: return false
+        }
+        lifecycle.enter(.open)
+        return true
+    }
+
+    private func endScan() { if scanSlot != nil { delegate?.pipelineDidFinishScan() } }
+
+    // MARK: Timeouts
+
+    /// The timeout error for a command that needs something unreachable since `outage`; nil while time is left.
+    func timeoutError(since outage: Instant?) -> DatabaseError? {
+        guard let outage,
+            deadline.hasPassed(router.core.tuning.requestDeadline, since: outage, now: router.now)
+        else { return nil }
+        return DatabaseError(
+            .deadlineExceeded,
+            "the command timed out while queued behind others on its connection; nothing was applied"
+        )
+    }
+
+    /// The same for a command that would ask a controller.
+    var controllerTimeoutError: DatabaseError? {
+        timeoutError(
+            since: deadline.hasControllerTimedOut
+                ? deadline.arrivedAt : router.host.controllersSilentSince)
+    }
+
+    /// Returns the client's error for a failed request to a controller.
+    func failure(ofRequest error: DatabaseError) -> DatabaseError {
+        if [.unknownOutcome, .deadlineExceeded].contains(error.code) {
+            deadline.controllerDidTimeOut()
+        }
+        // A controller refuses a request while an operation works on the table, and accepts it later.
+        return error.code == .refused ? DatabaseError(.overloaded, error.message) : error
+    }
+
+    /// A table that is missing right after its creation was dropped meanwhile, so the client may retry.
+    func failure(ofCreation error: DatabaseError) -> DatabaseError {
+        error.code == .tableNotFound
+            ? DatabaseError(.overloaded, error.message) : failure(ofRequest: error)
+    }
+
+    // MARK: Backpressure
+
+    private var hasTooManyUnread: Bool {
+        flow.mustPause(
+            unread: connection.transport.pendingWriteBytes,
+            isRouterFull: router.clients.isFullOfReplies)
+    }
+
+    /// False if `pauseForReader` would do nothing, which is known without asking the connection.transport.
+    var mayPause: Bool { flow.mayPause }
+
+    /// Runs no more commands while too many replies are unread. The caller must stop reading if this returns true.
+    func pauseForReader() -> Bool {
+        guard mode == .open, hasTooManyUnread else { return false }
+        lifecycle.enter(.congested)
+        watchReader()
+        return true
+    }
+
+    private func watchReader() {
+        guard flow.beginWatch(writtenBytes: connection.transport.writtenBytes, now: router.host.now)
+        else {
+            return
+        }
+        router.host.schedule(after: FlowControl.readerPatience) { [weak self] in
+            guard let self, !isClosed else { return }
+            flow.endWatch(
+                isPaused: mode == .congested && hasTooManyUnread,
+                writtenBytes: connection.transport.writtenBytes, now: router.host.now)
+            markResumable()
+        }
+    }
+
+    /// Records a value from a node; false if there is no room for it.
+    func admitsValue(of byteCount: Int) -> Bool {
+        flow.admitValue(
+            of: byteCount, buffered: replies.readyBytes + replies.stashedBytes + collectedBytes,
+            unread: connection.transport.pendingWriteBytes)
+    }
+
+    // MARK: Closing
+
+    /// Reads no more, and closes when every complete command is answered. Call at the end of the input.
+    func drain() {
+        if !lifecycle.isDraining {
+            lifecycle.drain()
+            connection.transport.pauseReading()
+            delegate?.pipelineWillClose()
+        }
+        closeIfAnswered()
+    }
+
+    /// Runs no more commands. The caller must write a reply, whose flush closes the connection.
+    func closeAfterReplies() {
+        lifecycle.enter(.closing)
+        delegate?.pipelineWillClose()
+    }
+
+    /// Closes with `error` as the last reply, after a protocol error or an invalid certificate.
+    func fail(_ error: DatabaseError) {
+        recorder.begin(nil)
+        reply { $0.error(error) }
+        closeAfterReplies()
+    }
+
+    /// Closes the connection at once. Buffered commands are not executed.
+    func disconnect() {
+        lifecycle.disconnect()
+        connection.setLoginPending(false)
+        connection.transport.close()
+    }
+
+    func didClose() { lifecycle.didClose() }
+
+    /// Call only while no input is buffered.
+    func closeIfIdle() {
+        if lifecycle.idleTime(now: router.now) >= Router.partingTime { closeIfAnswered() }
+    }
+
+    var isAnswered: Bool { mode == .open && replies.ring.isEmpty && deferred.isEmpty }
+
+    func closeIfAnswered() {
+        guard isAnswered, !lifecycle.isFlushScheduled else { return }
+        lifecycle.enter(.closing)
+        closeIfFlushed()
+    }
+
+    private func closeIfFlushed() {
+        guard replies.ring.isEmpty, !lifecycle.isFlushScheduled else { return }
+        invariant(isClosed || replies.readyBytes == 0)
+        connection.transport.close(after: [])
+    }
+}
+
+extension RESPWriter {
+    /// Runs `body`, and returns the first word of the error that it wrote; nil if it wrote another reply.
+    @inline(__always)
+    fileprivate mutating func errorWord(writtenBy body: (inout RESPWriter) -> Void) -> String? {
+        let start = count
+        body(&self)
+        guard count > start, bytes[start] == UInt8(ascii: "-") else { return nil }
+        return ErrorStatistics.word(of: bytes[(start + 1)...])
+    }
+}

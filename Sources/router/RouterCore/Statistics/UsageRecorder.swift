@@ -1,0 +1,128 @@
+import KVBase
+import RedisCommands
+import ShardCore
+import WireProtocol
+
+/// Attributes a connection's requests, bytes and node time to its client, their tables and shards, and quotas.
+final class UsageRecorder {
+    private let router: Router
+    private let connection: Connection
+    private let pipeline: Pipeline
+
+    @exclusivity(unchecked) private var unreported = TableUsage()
+    @exclusivity(unchecked) private var ticket = ClientMeter.Ticket()
+
+    init(_ connection: Connection, _ pipeline: Pipeline) {
+        router = pipeline.router
+        (self.connection, self.pipeline) = (connection, pipeline)
+    }
+
+    /// Reports the usage so far to the router, and attributes further usage to `table`.
+    func use(_ table: TableID) {
+        let (former, used) = (unreported.table, unreported.turn(to: table))
+        guard !used.isNothing else { return }
+        router.record(used, for: UsageKey(client: connection.usageKey, table: former))
+    }
+
+    func rename(_ name: Bytes) {
+        endAttribution()
+        connection.profile.name = name
+    }
+
+    /// Call before the name or the user changes.
+    func endAttribution() {
+        use(unreported.table)
+        ticket = ClientMeter.Ticket()
+    }
+
+    /// The load history identifies a client by its name, or else by its user.
+    private func validTicket() -> ClientMeter.Ticket {
+        if !router.meter.isValid(ticket) {
+            ticket = router.meter.ticket(
+                for: connection.profile.name.isEmpty
+                    ? connection.userName
+                    : String(decoding: connection.profile.shortName, as: UTF8.self))
+        }
+        return ticket
+    }
+
+    /// Records an operation of the slot that is sent along `route`.
+    func charge(
+        _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination,
+        isAdditionalKey: Bool = false, isQuorum: Bool = false
+    ) {
+        if unreported.table != route.table { use(route.table) }
+        let isMeasured = router.receivesCosts && !isQuorum
+        let time = isMeasured ? NodeTime() : NodeTime(isWrite: isWrite, bytes: byteCount)
+        unreported.add(operations: 1, received: byteCount, nodeTime: time)
+        let (shard, ticket) = (route.location.shard, validTicket())
+        router.meter.count(isWrite: isWrite, bytes: byteCount, time: time, of: shard, by: ticket)
+        pipeline.replies.recordDestination(route.table, shard, in: destination.slot)
+        if router.quotas.hasQuotas {
+            chargeQuotas(
+                isAdditionalKey ? .additionalKey : .request(bytes: byteCount),
+                slot: destination.slot)
+        }
+    }
+
+    /// Records the size of a response to an operation of the slot.
+    func charge(sent byteCount: Int, _ destination: Destination, isQuorum: Bool = false) {
+        let table = pipeline.replies.recordResponse(byteCount, in: destination.slot)
+        if router.quotas.hasQuotas {
+            chargeQuotas(.response(bytes: byteCount), slot: destination.slot)
+        }
+        if unreported.table != table { use(table) }
+        guard pipeline.scanSlot == nil else { return unreported.add(sent: byteCount) }
+        let isMeasured = router.receivesCosts && !isQuorum
+        let time = isMeasured ? NodeTime() : NodeTime(bytesRead: UInt64(byteCount))
+        unreported.add(records: 1, sent: byteCount, nodeTime: time)
+        guard byteCount > 0 else { return }
+        let (shard, ticket) = (pipeline.replies[destination.slot].shard, validTicket())
+        router.meter.add(bytes: byteCount, time: time, of: shard, by: ticket)
+    }
+
+    /// A node has measured this CPU time for an operation of the slot.
+    func charge(_ cost: RequestCost, _ destination: Destination) {
+        guard pipeline.isWaiting(for: destination) else { return }
+        if cost.isExecution { pipeline.replies[destination.slot].addExecution(cost.time) }
+        let (table, shard) = (
+            pipeline.replies[destination.slot].table, pipeline.replies[destination.slot].shard
+        )
+        let time = NodeTime(timed: cost.time.count)
+        if unreported.table != table { use(table) }
+        unreported.add(nodeTime: time)
+        let ticket = validTicket()
+        router.meter.add(time: time, of: shard, by: ticket)
+    }
+
+    private func chargeQuotas(_ charge: QuotaCharge, slot: UInt32) {
+        // `TransactionCharges` accounts for EXEC.
+        guard pipeline.commandID(slot).traits.handler != .transaction else { return }
+        chargeQuotas(charge, table: pipeline.replies[slot].table)
+    }
+
+    func chargeQuotas(_ charge: QuotaCharge, table: TableID) {
+        router.quotas.charge(
+            charge, user: connection.userName, table: router.core.map.tables[table]?.name,
+            now: router.now)
+    }
+
+    /// Records a page of a scan as nodes do: one read and an equal part of the bytes for each shard. The first read was
+    /// counted when it was sent.
+    func charge(_ page: ListPage, of shards: [ShardID]) {
+        unreported.add(records: page.records.count)
+        let byteCount = page.records.reduce(0) { $0 + $1.key.count + $1.value.count }
+        let ticket = validTicket()
+        let time = router.receivesCosts ? NodeTime() : nil
+        for (index, shard) in shards.enumerated() {
+            if index > 0 {
+                router.meter.count(isWrite: false, bytes: 0, time: time, of: shard, by: ticket)
+            }
+            router.meter.add(bytes: (byteCount + index) / shards.count, of: shard, by: ticket)
+        }
+    }
+
+    func addRecords(_ count: Int) { unreported.add(records: count) }
+
+    func report() { use(unreported.table) }
+}

@@ -1,0 +1,243 @@
+import KVBase
+import RESP
+import RedisCommands
+import SecurityCore
+import ShardCore
+import ValueCore
+
+extension CommandTable {
+    static let transactionCommands: [CommandDefinition] = [
+        .init(
+            name: "multi", arity: 1, group: .transactions, access: .nothing,
+            summary: "start a transaction: queue commands until EXEC",
+            afterMulti: .reject("MULTI calls can not be nested")
+        ) { session, _ in
+            session.transaction.begin()
+            session.pipeline.reply { $0.ok() }
+        },
+        .init(
+            name: "exec", arity: 1, group: .transactions, access: .nothing,
+            isBarrier: true,
+            summary: "run the queued commands atomically", afterMulti: .run,
+            traits: CommandTraits(handler: .transaction)
+        ) { session, command in
+            session.transactions.execute(command) { session.execute($0) }
+        },
+        .init(
+            name: "discard", arity: 1, group: .transactions, access: .nothing,
+            summary: "discard the queued commands", afterMulti: .run
+        ) { session, _ in
+            guard session.transaction.isOpen else {
+                return session.pipeline.reply(
+                    DatabaseError(.invalidRequest, "DISCARD without MULTI"))
+            }
+            session.transaction.reset()
+            session.pipeline.reply { $0.ok() }
+        },
+        .init(
+            name: "watch", arity: -2, group: .transactions, access: .names(.read),
+            keyPosition: 1,
+            lastKeyPosition: -1, needsLoggedUpdates: true, isBarrier: true, form: "key [key ...]",
+            summary: "abort the next EXEC if one of the keys changes",
+            afterMulti: .reject("WATCH inside MULTI is not allowed"),
+            traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
+        ) { $0.transactions.watch($1) },
+        .init(
+            name: "unwatch", arity: 1, group: .transactions, access: .nothing,
+            summary: "stop watching all keys"
+        ) { session, _ in
+            // Within a transaction EXEC does it.
+            if !session.transaction.isOpen { session.transaction.reset() }
+            session.pipeline.reply { $0.ok() }
+        },
+    ]
+}
+
+extension CommandID {
+    fileprivate static let exec = CommandTable.find("exec")!
+    fileprivate static let watch = CommandTable.find("watch")!
+}
+
+/// Runs WATCH and EXEC, and queues the commands that follow MULTI.
+///
+/// EXEC runs the queued commands as usual, but collects their operations in a `TransactionPlan` and sends them as one.
+/// Each command has its own slot and reply, after EXEC's array header. If one cannot be planned yet, for example
+/// because a table must be created, planning is undone and EXEC is retried. A plan that may span groups goes to
+/// `DividedBlockExecutor`.
+final class TransactionExecutor {
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let evaluation: EvaluationPolicy
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let plans: PlanSender
+    private let evaluator: TransactionEvaluator
+    private let databases: DatabaseCommands
+    private let dividedBlock: DividedBlockExecutor
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter,
+        _ sender: OperationSender, _ plans: PlanSender, _ evaluator: TransactionEvaluator,
+        _ databases: DatabaseCommands, _ dividedBlock: DividedBlockExecutor
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.usage, self.evaluation, self.tableWaiter) = (usage, evaluation, tableWaiter)
+        (self.sender, self.plans, self.evaluator) = (sender, plans, evaluator)
+        (self.databases, self.dividedBlock) = (databases, dividedBlock)
+    }
+
+    /// Queues or refuses a command that follows MULTI. Returns false for one that must run at once, such as EXEC.
+    func queue(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        func refuse(_ error: DatabaseError) {
+            transaction.refuse()
+            pipeline.reply(error)
+        }
+        switch id.definition.afterMulti {
+        case .run: return false
+        case .reject(let message): pipeline.reply(DatabaseError(.invalidRequest, message))
+        // Until the format version is known, commands that depend on it are queued, and EXEC waits for it.
+        case .queue
+        where keyspace.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash)
+            && (id.traits.handler != .exchange || router.level < .tableSwaps):
+            refuse(.refusedInTransaction(id.spec))
+        case .queue where databases.selectsAnother(command, id):
+            refuse(DatabaseCommands.spansDatabases)
+        case .queue
+        where id.traits.deletesKeys && command.names.contains { keyspace.isTable(command[$0]) }:
+            refuse(.dropInTransaction)
+        // MULTI itself was accepted, since a library might ignore its error and send commands that then run unguarded.
+        case .queue where router.knowsLevel && !router.hasPlainKeys: refuse(.needsFormatVersion2)
+        case .queue:
+            guard transaction.append(command) else {
+                refuse(.transactionTooLarge)
+                break
+            }
+            pipeline.reply { $0.simple("QUEUED") }
+        }
+        return true
+    }
+
+    fileprivate func watch(_ command: ParsedCommand) {
+        let names = command.names
+        guard transaction.canWatch(command) else { return pipeline.reply(.transactionTooLarge) }
+        do throws(DatabaseError) { try command.checkSizes() } catch { return pipeline.reply(error) }
+        guard keyspace.keyRoute(command[1]) != nil else {
+            return tableWaiter.awaitKeyspace(command)
+        }
+        pipeline.beginBarrier()
+        let slot = pipeline.openSlot(.watch, parts: names.count)
+        let start = transaction.beginWatch(command, in: keyspace.database)
+        pipeline.replies[slot].tally = UInt32(start)
+        for (part, position) in names.enumerated() {
+            sender.look(
+                at: command[position], .metadata, pipeline.destination(slot, UInt32(start + part)),
+                flags: .watches)
+        }
+    }
+
+    /// Runs EXEC. `run` executes each queued command, whose operations then go into the plan.
+    func execute(_ command: ParsedCommand, running run: (ParsedCommand) -> Void) {
+        guard transaction.isOpen else {
+            return pipeline.reply(DatabaseError(.invalidRequest, "EXEC without MULTI"))
+        }
+        guard !transaction.isRefused else {
+            transaction.reset()
+            return pipeline.reply {
+                $0.error("EXECABORT", "Transaction discarded because of previous errors.")
+            }
+        }
+        guard router.hasPlainKeys || transaction.count == 0 else {
+            tableWaiter.refuseLevel(command)
+            if pipeline.mode != .waitingForTable { transaction.reset() }
+            return
+        }
+        guard !transaction.hasFailedWatch else {
+            transaction.reset()
+            router.statistics.count(.other, CommandResult(.conditionFailed))
+            router.errorStatistics.recordWatchConflict()
+            return pipeline.reply { $0.nullArray() }
+        }
+        guard databases.admitsTransaction() else { return }
+        let need = evaluation.need(of: transaction.commands)
+        let isEvaluated = need != nil
+        guard !isEvaluated || router.level >= .programs else {
+            return pipeline.reject(ProgramExecutor.needsFormatVersion6)
+        }
+        guard !isEvaluated || router.core.map.table(of: keyspace.database) != nil else {
+            return tableWaiter.awaitKeyspace(command)
+        }
+        guard
+            let watches = isEvaluated
+                ? TransactionPlan() : transaction.watchPlan(in: router.core.map)
+        else {
+            // The router has asked for the whole map again.
+            return pipeline.reject(.keyspaceMissing)
+        }
+        pipeline.postpone(command, .working)
+        let slot = pipeline.openSlot(.exec)
+        transaction.beginPlan(watches, foundHash: pipeline.isHashFound)
+        if let need { evaluator.begin(slot, need) }
+        let commands = transaction.commands
+        do throws(DatabaseError) {
+            try commands.withRawBytes { (bytes) throws(DatabaseError) in
+                var reader = CommandReader()
+                try reader.receive(bytes) { command in
+                    if case .command(let command) = command { run(command) }
+                    return transaction.isPlanning
+                }
+            }
+        } catch {
+            return pipeline.abortTransaction(error)
+        }
+        // Without a plan, a command waits for a table.
+        guard let plan = transaction.endPlan() else { return }
+        if need == .required, plan.route != nil {
+            return pipeline.abortTransaction(ProgramSender.usesTable)
+        }
+        let isDivisible = !isEvaluated && plan.isDivisible(in: router.core.map)
+        if isDivisible, !plan.isComplete { return pipeline.abortTransaction(.transactionTooLarge) }
+        if plan.route != nil, plan.obstacle == nil || isDivisible {
+            for (charge, table) in transaction.takeRequestCharges() {
+                usage.chargeQuotas(charge, table: table)
+            }
+        }
+        if isEvaluated { return evaluator.endPlanning(plan) }
+        guard plan.route != nil else { return plans.commitEmpty() }
+        // Within one group nothing is applied in part, so EXEC can start over as usual, and is divided then.
+        if isDivisible, plan.obstacle != nil { return dividedBlock.execute(plan, slot: slot) }
+        plans.submit(plan, pipeline.destination(slot, 0), needsOneGroup: !isDivisible)
+    }
+
+    /// Handles the response to a plan that was sent to one group.
+    func receive(_ answer: OperationAnswer, to receiver: some ResponseReceiver) {
+        switch answer.error {
+        case nil: break
+        case .staleEpoch: return pipeline.startOver()
+        case .isTable: return tableWaiter.awaitTableOfHash(answer.databaseError?.table ?? .none)
+        case .conditionFailed:
+            // Another client has changed a watched key.
+            return pipeline.abortTransaction(nil)
+        case .hasPages:
+            guard let error = evaluation.planDidMeetPagedHash() else { return pipeline.startOver() }
+            return pipeline.abortTransaction(error)
+        default: return pipeline.abortTransaction(answer.databaseError)
+        }
+        do throws(DatabaseError) {
+            let parts = try answer.parts()
+            guard parts.count == transaction.steps.count else {
+                throw DatabaseError(
+                    .malformed,
+                    "protocol error: received \(parts.count) responses to \(transaction.steps.count) requests"
+                )
+            }
+            plans.commit(parts, to: receiver)
+        } catch {
+            pipeline.abortTransaction(error)
+        }
+    }
+}
