@@ -1,10 +1,11 @@
 // Updates of names that tables claim which the router's map does not have.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
 import ValueCore
+
+@testable import RouterCore
 
 @Suite struct ClaimTests {
     private static let claimant = TableID(9)

@@ -1,9 +1,10 @@
 // What a router counts of each client and shard.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct ClientMeterTests {
     @Test func connectionsOfOneNameCountTogether() {

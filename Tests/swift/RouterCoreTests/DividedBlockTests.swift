@@ -1,9 +1,10 @@
 // A block that spans groups: its parts, their retries, and its results.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct DividedBlockTests {
     private var fixture = PlanFixture()

@@ -1,8 +1,9 @@
 import KVBase
 import NodeCore
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 /// Writes that the leader they were sent to does not answer.
 @Suite struct DoubtTests {

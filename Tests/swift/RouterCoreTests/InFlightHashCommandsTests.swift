@@ -1,9 +1,10 @@
 // Commands on small hashes while they are under way, and in which order they are executed again.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct InFlightHashCommandsTests {
     private var ring = ReplyRing()

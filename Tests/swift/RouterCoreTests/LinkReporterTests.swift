@@ -1,9 +1,10 @@
 // Which transactions a router reports to the controller, and how often.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct LinkReporterTests {
     private let now = Instant.origin + .seconds(5)

@@ -2,9 +2,10 @@
 // change under way.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct ListWalkTests {
     /// A table's records, and nodes that answer pages of them.

@@ -1,8 +1,9 @@
 // The order of multi-key commands within a pipeline.
 
 import KVBase
-import RouterCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct MultiKeyQueueTests {
     private var queue = MultiKeyQueue()

@@ -1,10 +1,11 @@
 // Lists over all names, and records at random.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
 import ValueCore
+
+@testable import RouterCore
 
 @Suite struct NameTests {
     /// A record as a list without values has it.

@@ -1,8 +1,9 @@
 // Maps with several tables, and plans over them.
 
 import KVBase
-import RouterCore
 import ShardCore
+
+@testable import RouterCore
 
 /// Tables are numbered from 1. Shard `10 * table + n` is the table's shard `n`, counted from 0.
 struct PlanFixture {

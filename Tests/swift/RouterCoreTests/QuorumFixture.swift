@@ -2,9 +2,10 @@
 
 import KVBase
 import QuorumCore
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 /// Table `t` of two virtual ranges, with three owners each and a substitute on the fourth node. Replica n is on node n.
 struct QuorumFixture {

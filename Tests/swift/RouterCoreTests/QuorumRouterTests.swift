@@ -2,9 +2,10 @@
 
 import KVBase
 import QuorumCore
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct QuorumRouterTests {
     private func value(_ text: String) -> QuorumOperation.Goal { .write(Bytes(text.utf8)) }

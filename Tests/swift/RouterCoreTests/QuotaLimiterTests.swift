@@ -1,9 +1,10 @@
 // Token buckets, debt, and what a router reports.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 private let shop = QuotaSubject(.user, "shop")
 

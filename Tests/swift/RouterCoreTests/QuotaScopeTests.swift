@@ -1,9 +1,10 @@
 // Which quotas a command must pass, and which a transaction is charged to.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct QuotaScopeTests {
     /// Of commands with at most one key each, in a cluster with the table `events`.

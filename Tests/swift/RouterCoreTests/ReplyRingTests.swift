@@ -1,8 +1,9 @@
 // Reply order and patterns.
 
 import KVBase
-import RouterCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct ReplyRingTests {
     /// Finishes slots in any order, as a session does, and watches what comes out.

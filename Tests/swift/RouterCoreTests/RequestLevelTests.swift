@@ -1,7 +1,8 @@
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 /// Reads that any replica may answer, and writes that a majority does not decide about.
 @Suite struct RequestLevelTests {

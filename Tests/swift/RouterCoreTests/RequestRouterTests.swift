@@ -2,9 +2,10 @@
 
 import Foundation
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct RequestRouterTests {
     @Test func operationsOfATurnTravelInOneFramePerLeader() {

@@ -1,9 +1,10 @@
 // A map with two groups on three nodes, and a router whose frames are taken apart again.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 /// One operation as a node would see it.
 struct SeenOperation: Equatable {

@@ -2,9 +2,10 @@
 // and while records come and go.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct ScanPageTests {
     enum Keys: CaseIterable {

@@ -2,9 +2,10 @@
 
 import KVBase
 import QuorumCore
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct SloppyQuorumTests {
     /// All owners have the key `a`. Nodes 4 and 5 store hints, and respond first.

@@ -2,9 +2,10 @@
 
 import KVBase
 import QuorumCore
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct SwappedTableTests {
     /// Table 2 takes the name `t`. Its shards, from 11 on, have epoch 7.

@@ -1,9 +1,10 @@
 // What leaves as one operation, and what cannot.
 
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct TransactionPlanTests {
     private func route(_ shard: UInt32, _ group: UInt32) -> ClusterMap.Route {

@@ -1,6 +1,7 @@
 import KVBase
-import RouterCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct ControllerChoiceTests {
     private var choice = ControllerChoice(count: 3)

@@ -1,7 +1,8 @@
 import KVBase
-import RouterCore
 import ShardCore
 import Testing
+
+@testable import RouterCore
 
 @Suite struct RouterReadinessTests {
     /// One group on nodes 1 to 3 for each of `leaders`, where 0 means none.

@@ -6,14 +6,14 @@
 import KVBase
 import ShardCore
 
-public struct InFlightHashCommands: Sendable {
+struct InFlightHashCommands: Sendable {
     /// One that is to be executed again.
-    public struct Refused: Equatable, Sendable {
-        public var slot: UInt32
+    struct Refused: Equatable, Sendable {
+        var slot: UInt32
         /// Encoded.
-        public var command: Bytes
+        var command: Bytes
         /// It claims the name.
-        public var table: TableID
+        var table: TableID
     }
 
     private struct Entry {
@@ -29,14 +29,12 @@ public struct InFlightHashCommands: Sendable {
     /// Of all entries.
     private var byteCount = 0
     /// Some may have to be executed again.
-    public private(set) var hasRefused = false
+    private(set) var hasRefused = false
 
-    public init() {}
-
-    public var isEmpty: Bool { entries.isEmpty }
+    var isEmpty: Bool { entries.isEmpty }
 
     /// Tracks the command in the newest slot of `ring`.
-    public mutating func track(
+    mutating func track(
         _ command: Bytes, for slot: UInt32, at revision: Revision, in ring: ReplyRing
     ) {
         if entries.count > 2 * ring.count { dropAnswered(ring) }
@@ -44,28 +42,28 @@ public struct InFlightHashCommands: Sendable {
         byteCount += command.count
     }
 
-    public mutating func removeAll() {
+    mutating func removeAll() {
         entries.removeAll(keepingCapacity: entries.count <= 64)
         byteCount = 0
         hasRefused = false
     }
 
     /// Whether one is under way that was sent by another map than that of `revision`.
-    public mutating func isBehind(_ revision: Revision, in ring: ReplyRing) -> Bool {
+    mutating func isBehind(_ revision: Revision, in ring: ReplyRing) -> Bool {
         guard let first = entries.first, first.revision != revision else { return false }
         dropFirstAnswered(ring)
         return entries.first.map { $0.revision != revision } ?? false
     }
 
     /// Whether more than `byteCountMax` bytes of commands are under way.
-    public mutating func exceeds(_ byteCountMax: Int, in ring: ReplyRing) -> Bool {
+    mutating func exceeds(_ byteCountMax: Int, in ring: ReplyRing) -> Bool {
         guard byteCount > byteCountMax else { return false }
         dropAnswered(ring)
         return byteCount > byteCountMax
     }
 
     /// Whether one that is under way in front of `slot` is such.
-    public func contains(
+    func contains(
         before slot: UInt32, in ring: ReplyRing,
         where isSuch: (_ slot: UInt32, _ command: Bytes) -> Bool
     ) -> Bool {
@@ -76,17 +74,17 @@ public struct InFlightHashCommands: Sendable {
     }
 
     /// Precondition for those that take a slot: it is open, and its command is kept.
-    public func command(of slot: UInt32) -> Bytes { entries[place(of: slot)].command }
+    func command(of slot: UInt32) -> Bytes { entries[place(of: slot)].command }
 
     /// The command met the claim of `table`.
-    public mutating func refuse(_ slot: UInt32, by table: TableID) {
+    mutating func refuse(_ slot: UInt32, by table: TableID) {
         entries[place(of: slot)].table = table
         hasRefused = true
     }
 
     /// The oldest command that is to be executed again. Nil while one before it is under way, which may have to be as
     /// well.
-    public mutating func nextRefused(in ring: ReplyRing) -> Refused? {
+    mutating func nextRefused(in ring: ReplyRing) -> Refused? {
         dropFirstAnswered(ring)
         guard let first = entries.first, first.table != .none else {
             hasRefused = entries.contains { $0.table != .none }
@@ -96,7 +94,7 @@ public struct InFlightHashCommands: Sendable {
     }
 
     /// Removes the command returned by `nextRefused`, which is being retried.
-    public mutating func removeFirst() { byteCount -= entries.removeFirst().command.count }
+    mutating func removeFirst() { byteCount -= entries.removeFirst().command.count }
 
     /// Those in front of the first that is not: for what is asked with each command.
     private mutating func dropFirstAnswered(_ ring: ReplyRing) {

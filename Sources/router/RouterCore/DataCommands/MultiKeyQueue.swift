@@ -8,27 +8,27 @@ import ShardCore
 ///
 /// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so
 /// those that share a key with it are sent again too.
-public struct MultiKeyQueue: Sendable {
+struct MultiKeyQueue: Sendable {
     /// In the order in which they are tried.
-    public enum Method: Sendable {
+    enum Method: Sendable {
         case snapshotRead
         case transaction
         /// One operation per key: not atomic.
         case perKey
     }
 
-    public struct Command: Sendable {
-        public let slot: UInt32
-        public let encoded: Bytes
-        public var method: Method
+    struct Command: Sendable {
+        let slot: UInt32
+        let encoded: Bytes
+        var method: Method
         /// A dropped table whose claim on one of the keys is to be ignored.
-        public var droppedTable = TableID.none
-        public fileprivate(set) var isRetried = false
+        var droppedTable = TableID.none
+        fileprivate(set) var isRetried = false
         fileprivate let keys: [UInt64]
         fileprivate let isWrite: Bool
 
         /// `keys`: their hashes.
-        public init(slot: UInt32, encoded: Bytes, keys: [UInt64], isWrite: Bool) {
+        init(slot: UInt32, encoded: Bytes, keys: [UInt64], isWrite: Bool) {
             self.slot = slot
             self.encoded = encoded
             self.keys = keys
@@ -37,7 +37,7 @@ public struct MultiKeyQueue: Sendable {
         }
     }
 
-    public typealias Response = Result<Bytes, DatabaseError>
+    typealias Response = Result<Bytes, DatabaseError>
 
     private var commands: ArraySlice<Command> = []
     private var responses: [UInt32: Response] = [:]
@@ -46,50 +46,48 @@ public struct MultiKeyQueue: Sendable {
     /// Keys of the commands that were sent again since the queue was last empty.
     private var retriedKeys: Set<UInt64> = []
     /// The owner is handling responses. Handling one can produce another, which must not recurse.
-    public var isDraining = false
+    var isDraining = false
 
-    public init() {}
-
-    public var isEmpty: Bool { commands.isEmpty }
-    public var count: Int { commands.count }
-    public var first: Command? { commands.first }
+    var isEmpty: Bool { commands.isEmpty }
+    var count: Int { commands.count }
+    var first: Command? { commands.first }
 
     /// Whether a new command on `keys` must wait for those in the queue.
-    public func blocks(_ keys: [UInt64], isSnapshotRead: Bool) -> Bool {
+    func blocks(_ keys: [UInt64], isSnapshotRead: Bool) -> Bool {
         // Otherwise each read of a steady pipeline would outdate the next one.
         if isSnapshotRead, !retriedKeys.isEmpty { return true }
         return keys.contains { key in users[key].map { $0.isWrite || !isSnapshotRead } ?? false }
     }
 
     /// Precondition: the command is not blocked.
-    public mutating func append(_ command: Command) {
+    mutating func append(_ command: Command) {
         commands.append(command)
         for key in command.keys { users[key] = (command.slot, command.isWrite) }
     }
 
-    public mutating func receive(_ response: Response, for slot: UInt32) {
+    mutating func receive(_ response: Response, for slot: UInt32) {
         responses[slot] = response
     }
 
     /// The response to the first command, if it has arrived.
-    public mutating func takeResponse() -> Response? {
+    mutating func takeResponse() -> Response? {
         first.flatMap { responses.removeValue(forKey: $0.slot) }
     }
 
     /// Whether the first command may have read older data than a command before it.
-    public var isFirstOutdated: Bool {
+    var isFirstOutdated: Bool {
         guard let first, !first.isWrite, !first.isRetried else { return false }
         return first.keys.contains(where: retriedKeys.contains)
     }
 
     /// The first command is sent again, as `command`.
-    public mutating func retryFirst(as command: Command) {
+    mutating func retryFirst(as command: Command) {
         commands[commands.startIndex] = command
         commands[commands.startIndex].isRetried = true
         retriedKeys.formUnion(command.keys)
     }
 
-    public mutating func removeFirst() {
+    mutating func removeFirst() {
         let command = commands.removeFirst()
         guard !isEmpty else {
             (commands, users, retriedKeys) = ([], [:], [])

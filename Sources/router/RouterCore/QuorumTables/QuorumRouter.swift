@@ -7,26 +7,26 @@ import QuorumCore
 import ShardCore
 
 /// What a step leaves for the shell to do. The shell empties it after each step.
-public struct QuorumEffects: Sendable {
+struct QuorumEffects: Sendable {
     /// In order.
-    public var requests: [(node: NodeID, request: QuorumRequest)] = []
-    public var endings: [Ending] = []
+    var requests: [(node: NodeID, request: QuorumRequest)] = []
+    var endings: [Ending] = []
     /// The map is too old: ask the controller for what changed.
-    public var wantsMapRefresh = false
+    var wantsMapRefresh = false
     /// Writes need this router's number: ask a controller for one, then call `setNumber`.
-    public var wantsNumber = false
+    var wantsNumber = false
 
     /// What a client gets.
-    public struct Ending: Sendable {
-        public var destination: Destination
-        public var result: Result
-        public var submitted: Instant
-        public var table: TableID
+    struct Ending: Sendable {
+        var destination: Destination
+        var result: Result
+        var submitted: Instant
+        var table: TableID
         /// Routed; empty for a list.
-        public var key: Bytes
+        var key: Bytes
     }
 
-    public enum Result: Sendable {
+    enum Result: Sendable {
         /// Nil: no value.
         case found(QuorumRecord?)
         /// `hadValue`: there was one before.
@@ -36,10 +36,8 @@ public struct QuorumEffects: Sendable {
         case failed(DatabaseError)
     }
 
-    public init() {}
-
     /// Nothing but requests is left.
-    public var isSettled: Bool { endings.isEmpty && !wantsMapRefresh && !wantsNumber }
+    var isSettled: Bool { endings.isEmpty && !wantsMapRefresh && !wantsNumber }
 }
 
 /// What a router has counted since it started.
@@ -166,18 +164,18 @@ public struct QuorumRouter {
     private var links: [NodeID: Link] = [:]
     private var zone = ""
 
-    public init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
+    init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
 
     /// Operations that are submitted from now on are tried for this long.
-    public mutating func setRequestDeadline(_ deadline: Nanoseconds) {
+    mutating func setRequestDeadline(_ deadline: Nanoseconds) {
         tuning.requestDeadline = deadline
     }
 
     /// Nodes of this zone are nearer than others; none is when it is empty.
-    public mutating func setZone(_ zone: String) { self.zone = zone }
+    mutating func setZone(_ zone: String) { self.zone = zone }
 
     /// The last field of this router's sequencers, which no other process ever gets.
-    public mutating func setNumber(
+    mutating func setNumber(
         _ number: NodeID, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         guard !hasNumber else { return }
@@ -197,7 +195,7 @@ public struct QuorumRouter {
     // MARK: Submitting
 
     /// Takes over an operation on one key, whose bytes are copied. The error, if any, is the answer: nothing was taken.
-    public mutating func submit(
+    mutating func submit(
         _ goal: QuorumOperation.Goal, key: UnsafeRawBufferPointer, route: ClusterMap.Route,
         for destination: Destination, now: Instant, _ map: ClusterMap,
         into effects: inout QuorumEffects
@@ -227,7 +225,7 @@ public struct QuorumRouter {
     }
 
     /// Takes over the list of a part of one shard.
-    public mutating func submit(
+    mutating func submit(
         _ page: PageRequest, route: ClusterMap.Route, for destination: Destination, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
     ) -> DatabaseError? {
@@ -272,7 +270,7 @@ public struct QuorumRouter {
     }
 
     /// The client has left. Its writes that have begun go on.
-    public mutating func closeClient(_ client: UInt32) {
+    mutating func closeClient(_ client: UInt32) {
         guard waiting.removeValue(forKey: client) != nil else { return }
         for serial in running.keys.sorted() where running[serial]!.destination?.client == client {
             running[serial]!.destination = nil
@@ -285,7 +283,7 @@ public struct QuorumRouter {
     // MARK: Events
 
     /// `node` answers a request. `wallClock` is in nanoseconds since 1970.
-    public mutating func receive(
+    mutating func receive(
         _ answer: QuorumAnswer, from node: NodeID, wallClock: UInt64, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
@@ -319,14 +317,14 @@ public struct QuorumRouter {
         }
     }
 
-    public mutating func nodeDidOpen(_ node: NodeID) {
+    mutating func nodeDidOpen(_ node: NodeID) {
         links[node, default: Link()].isOpen = true
         links[node]!.isSilent = false
     }
 
     /// What had left for the node is not answered any more. Nobody knows what became of the writes; whoever was only asked
     /// need not be waited for.
-    public mutating func nodeDidClose(
+    mutating func nodeDidClose(
         _ node: NodeID, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         links[node]?.isOpen = false
@@ -340,7 +338,7 @@ public struct QuorumRouter {
     }
 
     /// The map has changed.
-    public mutating func follow(
+    mutating func follow(
         _ map: ClusterMap, now: Instant, into effects: inout QuorumEffects
     ) {
         // Not only at the first write: there may be no controller then.
@@ -409,9 +407,9 @@ public struct QuorumRouter {
     }
 
     /// When `advance` is due.
-    public var nextWake: Instant? { looks.first?.at }
+    var nextWake: Instant? { looks.first?.at }
 
-    public mutating func advance(
+    mutating func advance(
         now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         forgetOldMessages(now: now)
@@ -663,7 +661,7 @@ public struct QuorumRouter {
 
 extension QuorumOperation.Goal {
     /// Of what it writes.
-    public var byteCount: Int {
+    var byteCount: Int {
         switch self {
         case .read, .repair: 0
         case .write(let value): value?.count ?? 0

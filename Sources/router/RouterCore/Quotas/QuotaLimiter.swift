@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-public enum QuotaCharge: Hashable, Sendable {
+enum QuotaCharge: Hashable, Sendable {
     /// It also reserves bytes for its response.
     case request(bytes: Int)
     /// A key after the first of a multi-key request. It counts as a request, but has no response of its own.
@@ -13,7 +13,7 @@ public enum QuotaCharge: Hashable, Sendable {
 
 /// Shares do not expire: without a controller, the last ones still apply.
 public struct QuotaLimiter: Sendable {
-    public enum Admission: Equatable, Sendable {
+    enum Admission: Equatable, Sendable {
         case run
         /// Ask again once the connection has all its earlier replies.
         case delay
@@ -76,9 +76,7 @@ public struct QuotaLimiter: Sendable {
     private var reportedAt = Instant.origin
     public private(set) var hasQuotas = false
     /// While false, no subject is refused or fully reserved, and callers need not inspect commands.
-    public private(set) var mayRestrict = false
-
-    public init() {}
+    private(set) var mayRestrict = false
 
     /// Replaces all quotas. A changed limit starts with a full bucket, which lets an operator cancel a debt.
     public mutating func apply(_ shares: [QuotaShare], now: Instant) {
@@ -120,7 +118,7 @@ public struct QuotaLimiter: Sendable {
 
     /// Reservations are estimates, so they delay a command but never refuse it. A connection waits only for its own
     /// replies, so a stalled shard cannot block other clients.
-    public mutating func admit(_ scope: QuotaScope, hasPendingReplies: Bool, now: Instant)
+    mutating func admit(_ scope: QuotaScope, hasPendingReplies: Bool, now: Instant)
         -> Admission
     {
         var admission = Admission.run
@@ -147,7 +145,7 @@ public struct QuotaLimiter: Sendable {
     }
 
     /// `table` is nil if it has been dropped.
-    public mutating func charge(_ charge: QuotaCharge, user: String, table: String?, now: Instant) {
+    mutating func charge(_ charge: QuotaCharge, user: String, table: String?, now: Instant) {
         if let index = users[user] { self.charge(charge, at: index, now: now) }
         if let table, let index = tables[table] {
             self.charge(charge, at: index, now: now)

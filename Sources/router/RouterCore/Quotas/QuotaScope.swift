@@ -4,20 +4,20 @@ import KVBase
 import ShardCore
 
 /// The user and the tables whose quotas a command, or all commands of a transaction, must pass.
-public struct QuotaScope: Sendable {
+struct QuotaScope: Sendable {
     private let user: String
     private let database: DatabaseID
     private var usesPlainKeys = false
     /// Empty until a command is added.
-    public private(set) var subjects: [QuotaSubject] = []
+    private(set) var subjects: [QuotaSubject] = []
 
-    public init(user: String, database: DatabaseID = .zero) {
+    init(user: String, database: DatabaseID = .zero) {
         self.user = user
         self.database = database
     }
 
     /// Adds a command that reads or writes records. One without `keys`, such as SCAN, reads plain keys.
-    public mutating func add(keys: [UnsafeRawBufferPointer], in map: borrowing ClusterMap) {
+    mutating func add(keys: [UnsafeRawBufferPointer], in map: borrowing ClusterMap) {
         if subjects.isEmpty {
             subjects.reserveCapacity(keys.count + 2)
             subjects.append(QuotaSubject(.user, user))
@@ -33,7 +33,7 @@ public struct QuotaScope: Sendable {
     }
 
     /// Adds the database that a copy writes to.
-    public mutating func add(destination: DatabaseID) {
+    mutating func add(destination: DatabaseID) {
         if destination != database { subjects.append(QuotaSubject(.table, destination.tableName)) }
     }
 

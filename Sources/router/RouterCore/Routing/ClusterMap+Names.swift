@@ -5,23 +5,23 @@ import ShardCore
 
 extension ClusterMap {
     /// Nil until the database is first written or declared.
-    public func table(of database: DatabaseID) -> NamedTable? {
+    func table(of database: DatabaseID) -> NamedTable? {
         database.encodedTableName.withUnsafeBytes { table(named: $0) }
     }
 
     /// Whether keys that a command may name together are always in one shard.
-    public func isUndivided(_ database: DatabaseID) -> Bool {
+    func isUndivided(_ database: DatabaseID) -> Bool {
         guard let named = table(of: database) else { return true }
         return !database.hasTables || named.index.count == 1
     }
 
     /// Clients cannot name tables of the system.
-    public static func isOfSystem(_ name: UnsafeRawBufferPointer) -> Bool {
+    static func isOfSystem(_ name: UnsafeRawBufferPointer) -> Bool {
         name.first == UInt8(ascii: "_")
     }
 
     /// The active table that clients call so.
-    public func clientTable(named name: UnsafeRawBufferPointer) -> NamedTable? {
+    func clientTable(named name: UnsafeRawBufferPointer) -> NamedTable? {
         Self.isOfSystem(name) ? nil : table(named: name)
     }
 
@@ -32,14 +32,14 @@ extension ClusterMap {
     }
 
     /// In order of name.
-    public var clientTables: [NamedTable] {
+    var clientTables: [NamedTable] {
         activeTables.filter { table in !table.name.withUnsafeBytes { Self.isOfSystem($0) } }
     }
 
     /// Where the record of a name lives; nil while there is none of any name.
     /// Inlined, so that the caller need not copy the map.
-    @inlinable @inline(__always)
-    public func route(ofName name: UnsafeRawBufferPointer, in database: DatabaseID) -> Route? {
+    @inline(__always)
+    func route(ofName name: UnsafeRawBufferPointer, in database: DatabaseID) -> Route? {
         activeTables.route(ofName: name, in: database)
     }
 }
@@ -51,7 +51,7 @@ extension [ClusterMap.NamedTable] {
     }
 
     /// Where a key lives of the table that clients call so; nil when there is none.
-    public func clientRoute(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
+    func clientRoute(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {
         ClusterMap.isOfSystem(name) ? nil : route(tableNamed: name, key: key)

@@ -4,16 +4,11 @@ import KVBase
 import ShardCore
 
 /// Whom an answer is for: a client, one of its reply slots, one part of that slot's command.
-public struct Destination: Hashable, Sendable {
-    public var client: UInt32
-    public var slot: UInt32
-    public var part: UInt32
+struct Destination: Hashable, Sendable {
+    var client: UInt32
+    var slot: UInt32
+    var part: UInt32
 
-    public init(client: UInt32, slot: UInt32, part: UInt32) {
-        self.client = client
-        self.slot = slot
-        self.part = part
-    }
 }
 
 extension OperationCode {

@@ -11,7 +11,7 @@ import ValueCore
 
 extension RequestRouter {
     /// What a claimed name is.
-    public enum Claimant: Equatable, Sendable {
+    enum Claimant: Equatable, Sendable {
         /// That of a table, which may be about to appear.
         case table
         /// Free: the table was dropped.
@@ -23,14 +23,14 @@ extension RequestRouter {
     /// Gone tables that are remembered. Those that are forgotten are asked about again.
     private static let goneTablesMax = 1_024
 
-    public func claimant(_ table: TableID) -> Claimant {
+    func claimant(_ table: TableID) -> Claimant {
         // It is in the map before it claims its name.
         if let known = map.tables[table] { return known.state == .dropping ? .gone : .table }
         return goneTables.contains(table) ? .gone : .unknown
     }
 
     /// A controller was asked about `table`. `isMapConfirmed`: the map is at least as new as the question.
-    public mutating func settle(
+    mutating func settle(
         _ table: TableID, isMapConfirmed: Bool, now: Instant, into effects: inout RouterEffects
     ) {
         askedTables.remove(table)
@@ -48,7 +48,7 @@ extension RequestRouter {
     }
 
     /// Of a table that has left the map lately.
-    public func formerName(of table: TableID) -> Bytes? {
+    func formerName(of table: TableID) -> Bytes? {
         formerNames[table].map { Bytes($0.utf8) }
     }
 

@@ -7,29 +7,23 @@ import KVBase
 import ShardCore
 
 /// The outcome of an in-doubt write, as reported by the group's leader.
-public struct WriteResolution: Sendable {
+struct WriteResolution: Sendable {
     /// Those of the `WriteInquiry`.
-    public var token: UInt32
-    public var serial: UInt32
+    var token: UInt32
+    var serial: UInt32
     /// `.unavailable`: the write did not and will not take effect. `.unknownOutcome`: undetermined.
     /// Any other value is the write's result.
-    public var error: ErrorCode?
+    var error: ErrorCode?
     /// Whether the previous record is included.
-    public var hasPrevious: Bool
+    var hasPrevious: Bool
 
-    public init(token: UInt32, serial: UInt32, error: ErrorCode?, hasPrevious: Bool) {
-        self.token = token
-        self.serial = serial
-        self.error = error
-        self.hasPrevious = hasPrevious
-    }
 }
 
 /// The replies that a resolution yields, if any: to the write, and to earlier reads of its key,
 /// which get the previous record.
-public struct ResolvedReplies: Equatable, Sendable {
-    public var write: ResponseVerdict
-    public var reads: [ResponseVerdict] = []
+struct ResolvedReplies: Equatable, Sendable {
+    var write: ResponseVerdict
+    var reads: [ResponseVerdict] = []
 }
 
 extension RequestRouter {
@@ -73,7 +67,7 @@ extension RequestRouter {
 
     /// Asks a leader that serves about all writes that were sent to its predecessors and not answered. Again each
     /// time it says that it leads, for an answer may be lost.
-    public mutating func ask(
+    mutating func ask(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
         guard let name, doubtful.contains(leader.group), map.leader(of: leader.group) == leader,
@@ -126,7 +120,7 @@ extension RequestRouter {
 
     /// Takes what `node` says of writes, which leads `group` in `term`; returns for each whether its client is to be
     /// answered so. Those that took no effect are sent again.
-    public mutating func receive(
+    mutating func receive(
         _ fates: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
         now: Instant,
         into effects: inout RouterEffects

@@ -12,7 +12,7 @@ extension RequestRouter {
     ///
     /// With `.deliver` the operation has ended and the caller passes the answer on; an error that
     /// comes with it is for the client.
-    public mutating func receive(
+    mutating func receive(
         from node: NodeID, token: UInt32, error: ErrorCode?, holders: WriteAcks = .majority,
         hint: (term: Term, node: NodeID)? = nil, claimant: @autoclosure () -> TableID? = nil,
         now: Instant,
@@ -75,7 +75,7 @@ extension RequestRouter {
     }
 
     /// Nil unless a client waits for the node's response to this token.
-    public func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
+    func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
         guard token < operations.count, let place = linkPlace(of: node) else { return nil }
         let operation = operations[Int(token)]
         return operation.state == .sent && operation.link == place ? operation.destination : nil
@@ -175,7 +175,7 @@ extension RequestRouter {
 
     /// Takes over an update of the map. False: it does not follow, or leaves a table that its
     /// shards do not tile; ask for a full one.
-    public mutating func apply(
+    mutating func apply(
         _ update: MapUpdate, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
         stepTime = now
@@ -224,7 +224,7 @@ extension RequestRouter {
     }
 
     /// Takes over who leads a group, if that is news.
-    public mutating func observe(
+    mutating func observe(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
         stepTime = now
@@ -314,7 +314,7 @@ extension RequestRouter {
     // MARK: Connections
 
     /// The connection to a node stands: what waited for it goes.
-    public mutating func nodeDidOpen(
+    mutating func nodeDidOpen(
         _ node: NodeID, now: Instant, into effects: inout RouterEffects
     ) {
         stepTime = now
@@ -327,7 +327,7 @@ extension RequestRouter {
     /// The connection to a node ended. Reads, and writes that had not left, are tried elsewhere. What became of
     /// a write that had left the group's next leader tells, or nobody when it has no number; unless the node said
     /// that it carries out nothing more (`hasFinished`): then it is tried elsewhere too.
-    public mutating func nodeDidClose(
+    mutating func nodeDidClose(
         _ node: NodeID, hasFinished: Bool = false, now: Instant, into effects: inout RouterEffects
     ) {
         stepTime = now

@@ -9,7 +9,7 @@ import ShardCore
 extension RequestRouter {
     /// Recalls the client's selected transactions, programs and other planned operations. They fail with `staleEpoch`, so
     /// that their owner decides whether to plan them again.
-    public mutating func recallPlanned(of client: UInt32, where isSelected: (Destination) -> Bool) {
+    mutating func recallPlanned(of client: UInt32, where isSelected: (Destination) -> Bool) {
         for index in pending(of: client)
         where operations[index].code.isPlanned && isSelected(operations[index].destination) {
             operations[index].wantsNewPlan = true
@@ -17,7 +17,7 @@ extension RequestRouter {
     }
 
     /// Recalls the client's selected operations on one key. They fail with `permissionWithdrawn`.
-    public mutating func recallForbidden(
+    mutating func recallForbidden(
         of client: UInt32,
         where isForbidden: (Table, _ key: UnsafeRawBufferPointer, _ isWrite: Bool) -> Bool
     ) {
@@ -42,7 +42,7 @@ extension RequestRouter {
 
 extension DatabaseError {
     /// The client learns which permission it lacks when it repeats the command.
-    public static let permissionWithdrawn = DatabaseError(
+    static let permissionWithdrawn = DatabaseError(
         .overloaded,
         "the user lost a permission while the request waited, so the request was not applied")
 }

@@ -19,7 +19,7 @@ struct ReplicaRead {
 
 extension RequestRouter {
     /// Nodes of this zone are nearer than others; none is when it is empty.
-    public mutating func setZone(_ zone: String) {
+    mutating func setZone(_ zone: String) {
         self.zone = zone
         findNearNodes()
     }

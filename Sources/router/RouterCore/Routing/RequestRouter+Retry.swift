@@ -7,7 +7,7 @@ extension RequestRouter {
     // MARK: Time
 
     /// When `advance` wants to be called next; nil: only after something happened.
-    public var nextWake: Instant? {
+    var nextWake: Instant? {
         var wake: Instant? =
             oldest == PendingOperation.none ? nil : operations[Int(oldest)].deadline
         if let read = replicaReads.first { wake = min(wake ?? read.until, read.until) }
@@ -22,7 +22,7 @@ extension RequestRouter {
     }
 
     /// Ends what is over its deadline, tries again what is due.
-    public mutating func advance(now: Instant, into effects: inout RouterEffects) {
+    mutating func advance(now: Instant, into effects: inout RouterEffects) {
         stepTime = now
         while oldest != PendingOperation.none, operations[Int(oldest)].deadline <= now {
             expire(oldest, into: &effects)
@@ -239,7 +239,7 @@ extension RequestRouter {
 
     /// Whether a single-key operation of the client may be pending on a key with one of these hashes. To bound the
     /// search, a client with more than 256 pending operations counts as having one.
-    public func mayHavePending(_ keys: Set<UInt64>, of client: UInt32) -> Bool {
+    func mayHavePending(_ keys: Set<UInt64>, of client: UInt32) -> Bool {
         var index = clients[Int(client)].last
         for _ in 0...256 {
             guard index != PendingOperation.none else { return false }

@@ -4,22 +4,22 @@ import KVBase
 import ShardCore
 
 /// An operation that took longer than `RouterTuning.slowAfter`.
-public struct SlowOperation: Hashable, Sendable {
+struct SlowOperation: Hashable, Sendable {
     /// A node had it, or it waited.
-    public struct Stay: Hashable, Sendable {
+    struct Stay: Hashable, Sendable {
         /// `.none`: no node could have it.
-        public var node: NodeID
-        public var took: Nanoseconds
+        var node: NodeID
+        var took: Nanoseconds
         /// Why it had to go on from there; nil for what it waited for, and for where it was answered.
-        public var reason: RetryReason?
+        var reason: RetryReason?
     }
 
-    public var table: TableID
-    public var group: GroupID
+    var table: TableID
+    var group: GroupID
     /// As clients know it; the beginning of a long one. Empty for lists and transactions.
-    public var key: Bytes
+    var key: Bytes
     /// In order.
-    public var stays: [Stay]
+    var stays: [Stay]
 }
 
 /// Of one that was not answered at its first attempt.
@@ -32,15 +32,15 @@ struct OperationTrail: Sendable {
 }
 
 extension RequestRouter {
-    public static let keyBytesMax = 64
+    static let keyBytesMax = 64
 
     /// Of the slow operations that have ended since `forgetSlow`, the last of that slot.
-    public func slowOperation(of destination: Destination) -> SlowOperation? {
+    func slowOperation(of destination: Destination) -> SlowOperation? {
         slow[SlotKey(destination)]
     }
 
     /// At the end of each turn: whoever wanted to know has asked.
-    public mutating func forgetSlow() { if !slow.isEmpty { slow.removeAll() } }
+    mutating func forgetSlow() { if !slow.isEmpty { slow.removeAll() } }
 
     struct SlotKey: Hashable {
         var client: UInt32

@@ -9,33 +9,31 @@ import KVBase
 import ShardCore
 
 /// What a step of the router leaves for its shell to do. The shell empties it after each step.
-public struct RouterEffects: Sendable {
+struct RouterEffects: Sendable {
     /// Operations that end with an error of the router's own.
-    public var failures: [Failure] = []
+    var failures: [Failure] = []
     /// The map is too old: ask the controller for what changed.
-    public var wantsMapRefresh = false
+    var wantsMapRefresh = false
     /// Nodes whose connection broke: tell the controller.
-    public var unreachable: [NodeID] = []
+    var unreachable: [NodeID] = []
     /// Questions about writes, for the leaders of their groups.
-    public var inquiries: [(node: NodeID, inquiry: WriteInquiry)] = []
+    var inquiries: [(node: NodeID, inquiry: WriteInquiry)] = []
     /// They claim names and are not in the map: ask a controller to confirm it, then call `settle`.
-    public var unknownTables: [TableID] = []
+    var unknownTables: [TableID] = []
 
-    public struct Failure: Sendable {
-        public var destination: Destination
-        public var error: DatabaseError
+    struct Failure: Sendable {
+        var destination: Destination
+        var error: DatabaseError
     }
 
-    public init() {}
-
-    public var isEmpty: Bool {
+    var isEmpty: Bool {
         failures.isEmpty && !wantsMapRefresh && unreachable.isEmpty && inquiries.isEmpty
             && unknownTables.isEmpty
     }
 }
 
 /// What became of a response.
-public enum ResponseVerdict: Equatable, Sendable {
+enum ResponseVerdict: Equatable, Sendable {
     /// It answers the operation of that destination, which was submitted then.
     case deliver(Destination, OperationCode, submitted: Instant)
     /// The operation is tried again.
@@ -102,25 +100,25 @@ public struct RequestRouter {
     /// Rises whenever an operation may be routed to another node than one before it.
     var routeVersion: UInt64 = 1
 
-    public init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
+    init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
 
     /// Operations that are submitted from now on are tried for this long.
-    public mutating func setRequestDeadline(_ deadline: Nanoseconds) {
+    mutating func setRequestDeadline(_ deadline: Nanoseconds) {
         tuning.requestDeadline = deadline
     }
 
     /// What takes longer from now on has its way told; zero: nothing has.
-    public mutating func setSlowBound(_ bound: Nanoseconds) { tuning.slowAfter = bound }
+    mutating func setSlowBound(_ bound: Nanoseconds) { tuning.slowAfter = bound }
 
     /// All nodes know the numbers of writes. `name` is drawn at random.
-    public mutating func numberWrites(as name: UInt64) {
+    mutating func numberWrites(as name: UInt64) {
         if self.name == nil { self.name = name }
     }
 
     // MARK: Clients
 
     /// A new client; its number is free for reuse after `closeClient`.
-    public mutating func openClient() -> UInt32 {
+    mutating func openClient() -> UInt32 {
         var state = ClientState()
         state.isOpen = true
         if let reused = freeClients.popLast() {
@@ -134,7 +132,7 @@ public struct RequestRouter {
     }
 
     /// Forgets a client: what it had held is dropped, what was sent is left to its fate.
-    public mutating func closeClient(_ client: UInt32) {
+    mutating func closeClient(_ client: UInt32) {
         precondition(clients[Int(client)].isOpen)
         var index = clients[Int(client)].first
         while index != PendingOperation.none {
@@ -147,7 +145,7 @@ public struct RequestRouter {
     }
 
     /// Whether nothing of the client is sent or held.
-    public func isIdle(_ client: UInt32) -> Bool {
+    func isIdle(_ client: UInt32) -> Bool {
         clients[Int(client)].first == PendingOperation.none
     }
 
@@ -155,7 +153,7 @@ public struct RequestRouter {
 
     /// Takes over one operation. The bytes of `key` and `value` are copied before this returns. The
     /// error, if any, is the answer: the operation was not taken.
-    public mutating func submit(
+    mutating func submit(
         _ code: OperationCode, flags: OperationFlags = [], expected: Sequencer? = nil,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
         for destination: Destination, now: Instant
@@ -260,12 +258,12 @@ public struct RequestRouter {
     // MARK: Frames
 
     /// Whether `flush` has something to hand out.
-    public var hasUnsent: Bool {
+    var hasUnsent: Bool {
         !readyBatches.isEmpty || links.contains { $0.current != PendingOperation.none }
     }
 
     /// Hands out the requests frames of this turn: the node, the frame's body, its operations.
-    public mutating func flush(
+    mutating func flush(
         _ send: (_ node: NodeID, _ body: UnsafeRawBufferPointer, _ operations: Int) -> Void
     ) {
         for ready in readyBatches { handOut(ready, send) }

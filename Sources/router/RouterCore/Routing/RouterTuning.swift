@@ -7,24 +7,22 @@ public struct RouterTuning: Hashable, Sendable {
     /// How long an operation is tried before its client gets an error.
     public var requestDeadline = Nanoseconds.seconds(5)
     /// Waits between two attempts of a held operation when nothing tells that the world changed.
-    public var backoffMin = Nanoseconds.milliseconds(5)
-    public var backoffMax = Nanoseconds.milliseconds(50)
+    var backoffMin = Nanoseconds.milliseconds(5)
+    var backoffMax = Nanoseconds.milliseconds(50)
     /// How long a replica is waited for when another one may answer as well.
-    public var replicaPatience = Nanoseconds.milliseconds(100)
+    var replicaPatience = Nanoseconds.milliseconds(100)
     /// Until it is this old, an `ACKS ALL` write waits for its leader's response even if a successor reports the outcome.
     /// It exceeds the time that a leader transfer waits for such writes.
-    public var formerLeaderPatience = Nanoseconds.milliseconds(500)
+    var formerLeaderPatience = Nanoseconds.milliseconds(500)
     /// Bytes of operations that are sent to one node and not answered yet.
-    public var nodePendingBytesMax = 64 << 20
+    var nodePendingBytesMax = 64 << 20
     /// Bytes of all operations that are sent or held.
-    public var pendingBytesMax = 256 << 20
+    var pendingBytesMax = 256 << 20
     /// A requests frame is sent off and another one begun above this many bytes. With the largest
     /// operation behind it, it stays below `Limits.frameBytesMax`.
     public var frameBytesTarget = 4 << 20
     /// What takes longer has its way told; zero: nothing has.
-    public var slowAfter = Nanoseconds.zero
-
-    public init() {}
+    var slowAfter = Nanoseconds.zero
 }
 
 /// Why an operation was not answered at its first attempt.
@@ -66,7 +64,7 @@ public struct RouterCounters: Sendable {
     public internal(set) var sent: UInt64 = 0
     public internal(set) var frames: UInt64 = 0
     /// Most operations that one frame carried.
-    public internal(set) var operationsPerFrameMax: UInt64 = 0
+    var operationsPerFrameMax: UInt64 = 0
     /// Operations answered with an error by the router itself: deadline, lost connection, overload.
     public internal(set) var failed: UInt64 = 0
     /// Operations not taken over: too much unanswered in the router, or by one node.

@@ -4,7 +4,7 @@ import KVBase
 
 /// Where the last pages of scans ended that `ScanCursor` has no number for. Holds a bounded number of them:
 /// the oldest is forgotten.
-public struct CursorTable: Sendable {
+struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
         var place: Bytes
@@ -23,14 +23,14 @@ public struct CursorTable: Sendable {
 
     /// `first` is from 1 to 2^51, so that no number reaches those of `ScanCursor`. Routers choose it at random:
     /// what one remembers is then unknown to others, and not another place.
-    public init(first: UInt64) {
+    init(first: UInt64) {
         precondition((1...1 << 51).contains(first))
         oldest = first
         next = first
     }
 
     /// A cursor, never zero, for a place among the keys of `table`.
-    public mutating func remember(_ place: Bytes, of table: Bytes) -> UInt64 {
+    mutating func remember(_ place: Bytes, of table: Bytes) -> UInt64 {
         let entry = Entry(table: table, place: place)
         entries[next] = entry
         byteCount += entry.byteCount

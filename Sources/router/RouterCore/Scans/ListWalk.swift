@@ -11,38 +11,38 @@ import ShardCore
 ///
 /// Invariant: `records` are in order of key, and every record of the table up to the last of them
 /// that the query covers is among them; so after a change of the shards the walk goes on behind it.
-public struct ListWalk: Sendable {
-    public struct Query: Sendable {
-        public var table: Bytes
-        public var from: Bytes = []
-        public var isFromExclusive = false
+struct ListWalk: Sendable {
+    struct Query: Sendable {
+        var table: Bytes
+        var from: Bytes = []
+        var isFromExclusive = false
         /// Exclusive; nil for no end.
-        public var to: Bytes?
+        var to: Bytes?
         /// Most records, and most bytes of keys and values, before the walk stops.
-        public var limit = Limits.listPageDefault
-        public var bytesMax = Limits.listPageBytesMax
-        public var isCountOnly = false
+        var limit = Limits.listPageDefault
+        var bytesMax = Limits.listPageBytesMax
+        var isCountOnly = false
         /// With `isCountOnly` and no bounds: leaders are asked with `ListRequest.isRoutedCount`.
-        public var isRoutedCount = false
+        var isRoutedCount = false
         /// Values and sequencers are left out. For a list of one record.
-        public var isKeyOnly = false
+        var isKeyOnly = false
         /// Else values are left out, where nodes know how.
-        public var hasValues = true
-        public var isQuorum = false
+        var hasValues = true
+        var isQuorum = false
 
-        public init(table: Bytes) { self.table = table }
+        init(table: Bytes) { self.table = table }
     }
 
     /// One page to ask for.
-    public struct Request: Sendable {
+    struct Request: Sendable {
         /// To be given back with the page.
-        public var source: UInt32
-        public var table: TableID
+        var source: UInt32
+        var table: TableID
         /// Of the first part; the request names all of them.
-        public var location: ShardLocation
-        public var page: ListRequest
+        var location: ShardLocation
+        var page: ListRequest
         /// To be asked of the shard's owners instead, where they have no leader.
-        public var ownersPage: PageRequest?
+        var ownersPage: PageRequest?
     }
 
     /// The part of the list that one group holds.
@@ -60,16 +60,16 @@ public struct ListWalk: Sendable {
         var isEmpty: Bool { next == buffer.count }
     }
 
-    public let query: Query
-    public private(set) var records: [ListedRecord] = []
+    let query: Query
+    private(set) var records: [ListedRecord] = []
     /// Records found; equals `records.count` unless only the count was asked for.
-    public private(set) var count: UInt64 = 0
+    private(set) var count: UInt64 = 0
     /// There may be records behind the last one.
-    public private(set) var hasMore = false
+    private(set) var hasMore = false
     /// Requests whose page has not come.
-    public private(set) var asked = 0
+    private(set) var asked = 0
     /// Raised by `restart`, so that pages of an older plan can be told apart.
-    public private(set) var plan: UInt32 = 0
+    private(set) var plan: UInt32 = 0
 
     /// Plans recreated before the walk gives up: shards do not change that often.
     private static let restartsMax = 200
@@ -86,7 +86,7 @@ public struct ListWalk: Sendable {
     private var shardEnd: Bytes?
 
     /// `previous`: the walk before of the same command, of which pages may still come.
-    public init(_ query: Query, after previous: ListWalk? = nil) {
+    init(_ query: Query, after previous: ListWalk? = nil) {
         self.query = query
         plan = (previous?.plan ?? 0) &+ 1
         cursor = query.from
@@ -94,7 +94,7 @@ public struct ListWalk: Sendable {
     }
 
     /// The first requests. Empty: the walk is over, since the table is not there.
-    public mutating func start(_ map: ClusterMap) -> [Request] {
+    mutating func start(_ map: ClusterMap) -> [Request] {
         guard query.limit > 0, let named = query.table.withUnsafeBytes({ map.table(named: $0) })
         else { return [] }
         if table != .none, table != named.table.id {
@@ -110,7 +110,7 @@ public struct ListWalk: Sendable {
 
     /// Plans again after the shards changed, with pages of the old plan ignored. Nil: it changes
     /// too often.
-    public mutating func restart(_ map: ClusterMap) -> [Request]? {
+    mutating func restart(_ map: ClusterMap) -> [Request]? {
         guard restarts < Self.restartsMax else { return nil }
         restarts += 1
         plan &+= 1
@@ -125,7 +125,7 @@ public struct ListWalk: Sendable {
 
     /// Takes a page; returns what to ask next. The walk is over when nothing is returned and
     /// `asked` is zero.
-    public mutating func receive(source: UInt32, _ page: ListPage, _ map: ClusterMap) -> [Request] {
+    mutating func receive(source: UInt32, _ page: ListPage, _ map: ClusterMap) -> [Request] {
         precondition(asked > 0)
         asked -= 1
         var page = page
@@ -137,12 +137,12 @@ public struct ListWalk: Sendable {
     }
 
     /// That a page is asked of, until it is received.
-    public func shards(of source: UInt32) -> [ShardID] {
+    func shards(of source: UInt32) -> [ShardID] {
         partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
     }
 
     /// The records of a walk that is over, which it has no more.
-    public mutating func takeRecords() -> [ListedRecord] {
+    mutating func takeRecords() -> [ListedRecord] {
         defer { records = [] }
         return records
     }
@@ -295,7 +295,7 @@ public struct ListWalk: Sendable {
 
     /// What the owners of a shard without a leader hold, as a leader would say it. `end`: the routed key up to which they
     /// tell.
-    public func page(of entries: [RecordPage.Entry], end: Bytes?) -> ListPage {
+    func page(of entries: [RecordPage.Entry], end: Bytes?) -> ListPage {
         let prefixBytes = 2
         var records: [ListedRecord] = []
         if !query.isCountOnly {

@@ -16,14 +16,14 @@ extension ListedRecord {
     }
 
     /// A record without any value was made of the map.
-    public var kind: ValueKind {
+    var kind: ValueKind {
         value.first.flatMap { ValueKind(rawValue: ($0 & StoredValue.kindBits) >> 2) } ?? .table
     }
 }
 
 extension RequestRouter {
     /// Whether a listed name is still to be given back by a table that was dropped.
-    public func isGone(_ record: ListedRecord) -> Bool {
+    func isGone(_ record: ListedRecord) -> Bool {
         guard let table = record.claimant, map.tables[table] == nil else { return false }
         return formerNames[table] != nil || goneTables.contains(table)
     }
@@ -31,7 +31,7 @@ extension RequestRouter {
 
 extension ClusterMap {
     /// What `query` finds while there is no table of names: tables.
-    public func listTables(
+    func listTables(
         for query: ListWalk.Query
     ) -> (records: [ListedRecord], hasMore: Bool) {
         let names = clientTables.lazy.map(\.name).filter { name in
@@ -47,23 +47,23 @@ extension ClusterMap {
 }
 
 /// A paginated search for Redis keys that match a pattern.
-public struct KeySearch: Sendable {
+struct KeySearch: Sendable {
     /// Most bytes of a page: names only, so that few have as many.
     private static let pageBytesMax = 8 << 20
 
     private let pattern: GlobPattern
     private let isCountOnly: Bool
     /// Found so far.
-    public private(set) var count = 0
+    private(set) var count = 0
     /// Empty when they are only counted.
-    public private(set) var names: [Bytes] = []
+    private(set) var names: [Bytes] = []
     /// Of all names found.
-    public private(set) var byteCount = 0
+    private(set) var byteCount = 0
     /// The next page.
-    public private(set) var query: ListWalk.Query
+    private(set) var query: ListWalk.Query
 
     /// `beginning`: the common prefix of all visible keys.
-    public init(
+    init(
         _ pattern: GlobPattern, in database: DatabaseID = .zero, within beginning: Bytes = [],
         isCountOnly: Bool = false
     ) {
@@ -79,7 +79,7 @@ public struct KeySearch: Sendable {
     }
 
     /// Consumes the page requested by `query`, omitting hidden keys. Returns false at the end.
-    public mutating func receive(
+    mutating func receive(
         _ records: [ListedRecord], hasMore: Bool, without isGone: (ListedRecord) -> Bool
     ) -> Bool {
         for record in records where pattern.matches(record.key) && !isGone(record) {

@@ -6,7 +6,7 @@
 import KVBase
 import ShardCore
 
-public struct RecordSample: Sendable {
+struct RecordSample: Sendable {
     private static let stretch = Limits.listPageMax
 
     /// How many; when negative, some may come more than once.
@@ -14,11 +14,11 @@ public struct RecordSample: Sendable {
     /// What the keys of all records begin with that may be chosen.
     private let beginning: Bytes
     /// The stretch to look at.
-    public private(set) var query: ListWalk.Query
+    private(set) var query: ListWalk.Query
 
     /// `table`: nil when there is none of that name. `limit`: most records that are answered. `beginning`: of the keys
     /// that may be chosen.
-    public init(
+    init(
         _ count: Int, of name: Bytes, _ table: ClusterMap.NamedTable?, hasValues: Bool, limit: Int,
         within beginning: Bytes = [], _ generator: inout SeededRandom
     ) {
@@ -51,7 +51,7 @@ public struct RecordSample: Sendable {
 
     /// Call if `query` stopped before the end of the table. True if large records made it find fewer than were asked
     /// for. It then lists just enough records, or more than `replyBytesMax` if they do not fit into a reply.
-    public mutating func extendQuery(found: Int, replyBytesMax: Int) -> Bool {
+    mutating func extendQuery(found: Int, replyBytesMax: Int) -> Bool {
         guard found < min(count, query.limit), query.bytesMax <= replyBytesMax else { return false }
         query.limit = min(count, query.limit)
         query.bytesMax = replyBytesMax + 1
@@ -59,7 +59,7 @@ public struct RecordSample: Sendable {
     }
 
     /// Takes what `query` found. Nil: look again, from the first record on.
-    public mutating func receive(
+    mutating func receive(
         _ records: [ListedRecord], _ generator: inout SeededRandom
     ) -> [ListedRecord]? {
         guard query.from == beginning || records.count >= max(1, count) else {

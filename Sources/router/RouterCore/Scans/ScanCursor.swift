@@ -8,8 +8,8 @@ import KVBase
 ///
 /// The number is below 2^53, since some clients keep cursors as floating-point numbers, and at least
 /// 2^52, which sets it apart from the cursors of 0.1: those counted from 1.
-public struct ScanCursor: Sendable {
-    public enum Step: Hashable, Sendable {
+struct ScanCursor: Sendable {
+    enum Step: Hashable, Sendable {
         case byte(UInt8)
         /// As many bytes as all keys have in common that begin with the bytes so far; at least one.
         case shared(Int)
@@ -35,15 +35,13 @@ public struct ScanCursor: Sendable {
     private var factor: UInt64 = 1
     private var alphabet = 1
 
-    public init() {}
-
     /// The number for clients, never zero.
-    public var number: UInt64 { digits | Self.mark }
+    var number: UInt64 { digits | Self.mark }
 
     // MARK: Writing
 
     /// False when there is no room: the cursor is of no use then.
-    public mutating func append(_ step: Step) -> Bool {
+    mutating func append(_ step: Step) -> Bool {
         switch step {
         case .byte(let byte):
             while true {
@@ -79,7 +77,7 @@ public struct ScanCursor: Sendable {
     // MARK: Reading
 
     /// The steps behind a client's number; nil when no router of this kind gave it out.
-    public static func steps(of number: UInt64) -> [Step]? {
+    static func steps(of number: UInt64) -> [Step]? {
         guard number >= mark, number < 2 * mark else { return nil }
         var rest = number - mark
         func take(_ radix: UInt64) -> Int {

@@ -10,8 +10,8 @@ import ShardCore
 /// that all keys of a kind have in common; that is looked up while the scan goes on, so it holds for each
 /// key that was there before. Should the first key of the kind differ later on, then no such key is
 /// below it: what is skipped is newer than the scan, and at worst keys are shown twice.
-public struct ScanPage: Sendable {
-    public enum Step: Sendable {
+struct ScanPage: Sendable {
+    enum Step: Sendable {
         /// The records of this list are to be given to `receive`.
         case ask(ListWalk.Query)
         /// The page, and the cursor of the next one; 0 at the end.
@@ -45,7 +45,7 @@ public struct ScanPage: Sendable {
 
     /// Nil for a number that is no cursor. A page has `count` records, or more when it cannot end there. `start`: where
     /// the first page begins.
-    public init?(
+    init?(
         table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable
     ) {
         let place = cursors.place(of: cursor, table: table)
@@ -58,7 +58,7 @@ public struct ScanPage: Sendable {
     }
 
     /// What to do next. `cursors` remembers the end of the page if it must.
-    public mutating func next(_ cursors: inout CursorTable) -> Step {
+    mutating func next(_ cursors: inout CursorTable) -> Step {
         do throws(Unknown) {
             return try advance(&cursors)
         } catch {
@@ -72,7 +72,7 @@ public struct ScanPage: Sendable {
     }
 
     /// Takes what was asked for last.
-    public mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
+    mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
         if let asked {
             firstKeys[asked] = .some(found.first?.key)
             self.asked = nil
@@ -92,7 +92,7 @@ public struct ScanPage: Sendable {
 
     /// The same for a client that may see only some keys, each of which starts with one of `prefixes`.
     /// A cursor spells out the start of the next page's first key, so a page must end before a visible key.
-    public mutating func receive(
+    mutating func receive(
         _ found: [ListedRecord], hasMore: Bool, prefixes: [Bytes], isVisible: (Bytes) -> Bool
     ) {
         guard asked == nil, let last = found.last?.key else {

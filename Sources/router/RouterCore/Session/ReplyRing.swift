@@ -7,52 +7,50 @@ import ShardCore
 /// order; one that comes early lies encoded in a stash of its owner until those before it are out.
 ///
 /// A slot is named by a serial that rises by one with each command (and wraps around).
-public struct ReplyRing: Sendable {
+struct ReplyRing: Sendable {
     /// One command that waits for its reply.
-    public struct Slot: Sendable {
+    struct Slot: Sendable {
         /// What the owner makes of it: which command it is.
-        public var kind: UInt16
+        var kind: UInt16
         /// The command is one operation on a name, whatever its kind, and kept meanwhile (`InFlightHashCommands`).
-        public var isKept = false
+        var isKept = false
         /// Operations of the command that are not answered.
-        public var remaining: UInt32
+        var remaining: UInt32
         /// Sum over the answered ones, as the kind has it.
-        public var tally: UInt32 = 0
+        var tally: UInt32 = 0
         /// The CPU time that nodes have spent on its execution since `opened`.
-        public var executedMicros: UInt32 = 0
+        var executedMicros: UInt32 = 0
         /// When the command was taken.
-        public var opened: Instant { didSet { executedMicros = 0 } }
+        var opened: Instant { didSet { executedMicros = 0 } }
         /// That its last operation is on.
-        public fileprivate(set) var table = TableID.none
-        public fileprivate(set) var shard = ShardID.none
+        fileprivate(set) var table = TableID.none
+        fileprivate(set) var shard = ShardID.none
         /// Of what nodes have answered.
-        public fileprivate(set) var answeredBytes = 0
+        fileprivate(set) var answeredBytes = 0
         /// About the bytes that it takes up, in its request or its reply.
         fileprivate var weight: Int
         fileprivate var isStashed = false
         fileprivate var stashStart: UInt32 = 0
         fileprivate var stashEnd: UInt32 = 0
 
-        public mutating func addExecution(_ time: Nanoseconds) {
+        mutating func addExecution(_ time: Nanoseconds) {
             executedMicros = UInt32(clamping: UInt64(executedMicros) + time.count / 1_000)
         }
     }
 
-    @usableFromInline var slots: [Slot] = []
+    var slots: [Slot] = []
     /// Serial of the oldest slot; its place is the serial modulo the capacity, a power of two.
-    public private(set) var head: UInt32 = 0
-    public private(set) var count = 0
+    private(set) var head: UInt32 = 0
+    private(set) var count = 0
     /// Slots whose reply lies in the stash.
-    public private(set) var stashedCount = 0
+    private(set) var stashedCount = 0
     /// Of all slots.
-    public private(set) var weight = 0
+    private(set) var weight = 0
 
-    public init() {}
-
-    @inlinable public var isEmpty: Bool { count == 0 }
+    var isEmpty: Bool { count == 0 }
 
     /// A new youngest slot; returns its serial.
-    public mutating func open(kind: UInt16, remaining: Int = 1, weight: Int = 0, now: Instant)
+    mutating func open(kind: UInt16, remaining: Int = 1, weight: Int = 0, now: Instant)
         -> UInt32
     {
         if count == slots.count { grow() }
@@ -65,33 +63,32 @@ public struct ReplyRing: Sendable {
     }
 
     /// Precondition for all that take a serial: the slot is in the ring.
-    @inlinable
-    public subscript(serial: UInt32) -> Slot {
+    subscript(serial: UInt32) -> Slot {
         get { slots[place(serial)] }
         set { slots[place(serial)] = newValue }
     }
 
     /// Whether the slot is in the ring and waits for its reply.
-    public func isOpen(_ serial: UInt32) -> Bool {
+    func isOpen(_ serial: UInt32) -> Bool {
         serial &- head < UInt32(count) && !slots[place(serial)].isStashed
     }
 
     /// Records the destination of an operation of the slot's command.
-    public mutating func recordDestination(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
+    mutating func recordDestination(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
         let place = place(serial)
         slots[place].table = table
         slots[place].shard = shard
     }
 
     /// Records the size of a node's response to an operation, and returns its table.
-    public mutating func recordResponse(_ byteCount: Int, in serial: UInt32) -> TableID {
+    mutating func recordResponse(_ byteCount: Int, in serial: UInt32) -> TableID {
         let place = place(serial)
         slots[place].answeredBytes += byteCount
         return slots[place].table
     }
 
     /// Has a slot wait for so many operations again.
-    public mutating func reopen(_ serial: UInt32, remaining: Int) {
+    mutating func reopen(_ serial: UInt32, remaining: Int) {
         let place = place(serial)
         slots[place].remaining = UInt32(remaining)
         slots[place].tally = 0
@@ -99,11 +96,10 @@ public struct ReplyRing: Sendable {
     }
 
     /// Whether the slot is the oldest, so that its reply can go straight out.
-    @inlinable
-    public func isHead(_ serial: UInt32) -> Bool { serial == head }
+    func isHead(_ serial: UInt32) -> Bool { serial == head }
 
     /// Drops the oldest slot, whose reply is out.
-    public mutating func popHead() {
+    mutating func popHead() {
         precondition(count > 0)
         weight -= slots[place(head)].weight
         head &+= 1
@@ -111,13 +107,13 @@ public struct ReplyRing: Sendable {
     }
 
     /// Drops all slots without a reply. Their serials are not used again.
-    public mutating func removeAll() {
+    mutating func removeAll() {
         head &+= UInt32(count)
         (count, stashedCount, weight) = (0, 0, 0)
     }
 
     /// Notes that the reply of a younger slot lies in the stash.
-    public mutating func stash(_ serial: UInt32, _ range: Range<Int>) {
+    mutating func stash(_ serial: UInt32, _ range: Range<Int>) {
         precondition(serial != head)
         let place = place(serial)
         slots[place].isStashed = true
@@ -127,7 +123,7 @@ public struct ReplyRing: Sendable {
     }
 
     /// Drops the oldest slot if its reply is stashed, and tells where.
-    public mutating func popStashedHead() -> Range<Int>? {
+    mutating func popStashedHead() -> Range<Int>? {
         guard count > 0 else { return nil }
         let slot = slots[place(head)]
         guard slot.isStashed else { return nil }
@@ -136,7 +132,6 @@ public struct ReplyRing: Sendable {
         return Int(slot.stashStart)..<Int(slot.stashEnd)
     }
 
-    @inlinable
     func place(_ serial: UInt32) -> Int {
         precondition(Int(serial &- head) <= count)
         return Int(serial) & (slots.count - 1)

@@ -12,13 +12,13 @@ public struct ClientMeter: Sendable {
     static let toldMax = 256
 
     /// Stands for a client's name until the round ends.
-    public struct Ticket: Sendable {
+    struct Ticket: Sendable {
         fileprivate var round: UInt64 = 0
         /// Nil: there was no room.
         fileprivate var client: UInt32?
 
         /// One that is not valid.
-        public init() {}
+        init() {}
     }
 
     private struct Cell: Sendable {
@@ -40,11 +40,9 @@ public struct ClientMeter: Sendable {
     /// The last cell that was found, since consecutive requests often share it. May be from an earlier round.
     private var recent = 0
 
-    public init() {}
+    func isValid(_ ticket: Ticket) -> Bool { ticket.round == round }
 
-    public func isValid(_ ticket: Ticket) -> Bool { ticket.round == round }
-
-    public mutating func ticket(for name: String) -> Ticket {
+    mutating func ticket(for name: String) -> Ticket {
         var ticket = Ticket()
         (ticket.round, ticket.client) = (round, numbers[name])
         if ticket.client == nil, names.count < Self.clientsMax {
@@ -57,7 +55,7 @@ public struct ClientMeter: Sendable {
 
     /// One operation, and the bytes that came with it. Precondition here and below: the ticket is valid.
     /// Without `time`, the cost is estimated from the kind and size of the operation.
-    public mutating func count(
+    mutating func count(
         isWrite: Bool, bytes: Int, time: NodeTime? = nil, of shard: ShardID, by ticket: Ticket
     ) {
         guard let client = ticket.client else { return }
@@ -68,7 +66,7 @@ public struct ClientMeter: Sendable {
     }
 
     /// What an operation has returned, or has cost its node.
-    public mutating func add(
+    mutating func add(
         bytes: Int = 0, time: NodeTime = NodeTime(), of shard: ShardID, by ticket: Ticket
     ) {
         guard let client = ticket.client else { return }

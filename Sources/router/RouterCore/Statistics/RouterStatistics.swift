@@ -50,7 +50,7 @@ public enum AccessRefusal: Int, CaseIterable, Sendable {
 public struct RouterStatistics: Sendable {
     private var commands = [UInt64](
         repeating: 0, count: OperationClass.allCases.count * CommandResult.allCases.count)
-    public var acceptedClients: UInt64 = 0
+    var acceptedClients: UInt64 = 0
     public var refusedClients: UInt64 = 0
     /// Of clients whose connection is TLS.
     public var handshakes: UInt64 = 0

@@ -7,12 +7,12 @@ import ShardCore
 ///
 /// Invariants: each operation is in exactly one pending part or has its result. The operations on one key are in the same
 /// part, in their order. A part ends once and its number is never used again, so no operation can be applied twice.
-public struct DividedBlock: Sendable {
+struct DividedBlock: Sendable {
     /// A `transact` that the owner must send. It is pending from the moment that it is returned.
-    public struct Request: Sendable {
-        public let part: UInt32
-        public let route: ClusterMap.Route
-        public let value: Bytes
+    struct Request: Sendable {
+        let part: UInt32
+        let route: ClusterMap.Route
+        let value: Bytes
     }
 
     private struct Part {
@@ -53,7 +53,7 @@ public struct DividedBlock: Sendable {
 
     /// Precondition: the plan `isDivisible` in the map. Reads fail once the results exceed `valueBytesMax`, because a
     /// node limits only its own part.
-    public init(_ plan: TransactionPlan, in map: ClusterMap, valueBytesMax: Int) {
+    init(_ plan: TransactionPlan, in map: ClusterMap, valueBytesMax: Int) {
         precondition(plan.isComplete)
         self.plan = plan
         self.valueBytesMax = valueBytesMax
@@ -64,24 +64,24 @@ public struct DividedBlock: Sendable {
         }
     }
 
-    public var isFinished: Bool { unansweredCount == 0 }
+    var isFinished: Bool { unansweredCount == 0 }
     /// Of the results so far.
-    public var bufferedBytes: Int { payloads.count }
+    var bufferedBytes: Int { payloads.count }
 
     /// Nil unless the part is pending.
-    public func route(of part: UInt32) -> ClusterMap.Route? {
+    func route(of part: UInt32) -> ClusterMap.Route? {
         part < parts.count ? parts[Int(part)]?.route : nil
     }
 
     // MARK: Requests
 
-    public mutating func start() -> [Request] {
+    mutating func start() -> [Request] {
         precondition(parts.isEmpty)
         return divide(plan.steps.enumerated().map { ($0.offset, $0.element.route) })
     }
 
     /// Replaces a part that was rejected without effect by one for each group that has its keys now.
-    public mutating func reroute(_ part: UInt32, in map: ClusterMap) -> [Request] {
+    mutating func reroute(_ part: UInt32, in map: ClusterMap) -> [Request] {
         var routed: [(step: Int, route: ClusterMap.Route)] = []
         for step in end(part) {
             if let route = currentRoute(of: plan.steps[step], in: map) {
@@ -137,7 +137,7 @@ public struct DividedBlock: Sendable {
     // MARK: Responses
 
     /// The part was applied, and `payload` is the node's response.
-    public mutating func commit(
+    mutating func commit(
         _ part: UInt32, _ payload: UnsafeRawBufferPointer, isOnAllReplicas: Bool = false
     ) {
         let steps = end(part)
@@ -161,7 +161,7 @@ public struct DividedBlock: Sendable {
     }
 
     /// The part is not sent again, and each of its operations has the error as its result.
-    public mutating func fail(_ part: UInt32, _ error: DatabaseError) { fail(end(part), error) }
+    mutating func fail(_ part: UInt32, _ error: DatabaseError) { fail(end(part), error) }
 
     private mutating func fail(_ steps: [Int], _ error: DatabaseError) {
         guard !steps.isEmpty else { return }
@@ -181,13 +181,13 @@ public struct DividedBlock: Sendable {
     // MARK: Outcome
 
     /// The error of the whole block, if it is certain that no part was applied. Precondition: it is finished.
-    public var failure: DatabaseError? {
+    var failure: DatabaseError? {
         precondition(isFinished)
         return mayHaveApplied ? nil : firstError
     }
 
     /// Calls `body` with a result for each operation, in the order of the plan. Precondition: it is finished.
-    public func withAnswers<R>(
+    func withAnswers<R>(
         _ body: ([(answer: TransactionAnswer, isOnAllReplicas: Bool)]) -> R
     ) -> R {
         precondition(isFinished)

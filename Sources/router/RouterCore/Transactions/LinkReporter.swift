@@ -5,10 +5,10 @@ import ShardCore
 
 /// Collects the links for the next report. Nothing is remembered beyond a report: while the map lacks a colocation, the
 /// next transaction yields the link again, which also replaces a report that was lost or had no room for it.
-public struct LinkReporter: Sendable {
-    public static let interval = Nanoseconds.seconds(1)
+struct LinkReporter: Sendable {
+    static let interval = Nanoseconds.seconds(1)
     /// Refusals over a table that stays spread never end, and must leave room for the links that prevent new ones.
-    public static let refusalsMax = TransactionLink.countMax / 2
+    static let refusalsMax = TransactionLink.countMax / 2
 
     /// The lower ID comes first.
     private enum Key: Hashable {
@@ -23,10 +23,8 @@ public struct LinkReporter: Sendable {
     private var refusalCount = 0
     private var nextReportAt = Instant.origin
 
-    public init() {}
-
     /// Notes a plan that is sent or refused. Allocates nothing and does not call `client` unless there is a new link.
-    public mutating func observe(
+    mutating func observe(
         _ plan: TransactionPlan, in map: ClusterMap, client: () -> String
     ) {
         switch plan.obstacle {
@@ -83,10 +81,10 @@ public struct LinkReporter: Sendable {
     }
 
     /// When `takeReport` will return links; `.distantFuture` if there are none.
-    public var nextWake: Instant { links.isEmpty ? .distantFuture : nextReportAt }
+    var nextWake: Instant { links.isEmpty ? .distantFuture : nextReportAt }
 
     /// Nil unless a report is due. After a quiet interval, it is due at once.
-    public mutating func takeReport(now: Instant) -> [TransactionLink]? {
+    mutating func takeReport(now: Instant) -> [TransactionLink]? {
         guard !links.isEmpty, now >= nextReportAt else { return nil }
         defer { (links, keys, refusalCount) = ([], [], 0) }
         nextReportAt = now + Self.interval

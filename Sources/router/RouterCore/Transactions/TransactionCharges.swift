@@ -4,29 +4,27 @@ import KVBase
 import ShardCore
 
 /// The operations of an EXEC travel as one request, but each counts against its own table.
-public struct TransactionCharges: Sendable {
-    public typealias Item = (charge: QuotaCharge, table: TableID)
+struct TransactionCharges: Sendable {
+    typealias Item = (charge: QuotaCharge, table: TableID)
 
     /// In the order of the plan.
     private var requests: [Item] = []
     private var isCharged = false
 
-    public init() {}
+    mutating func beginPlan() { requests = [] }
 
-    public mutating func beginPlan() { requests = [] }
-
-    public mutating func add(bytes: Int, table: TableID) {
+    mutating func add(bytes: Int, table: TableID) {
         requests.append((.request(bytes: bytes), table))
     }
 
     /// Empty after the first call: a client does not pay for a transaction that is sent again, as during a split.
-    public mutating func takeRequests() -> [Item] {
+    mutating func takeRequests() -> [Item] {
         defer { isCharged = true }
         return isCharged ? [] : requests
     }
 
     /// `sizes`: the bytes of each operation's response.
-    public func responses(sizes: some Sequence<Int>) -> [Item] {
+    func responses(sizes: some Sequence<Int>) -> [Item] {
         zip(requests, sizes).map { (.response(bytes: $1), $0.table) }
     }
 }

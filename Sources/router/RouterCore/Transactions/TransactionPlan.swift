@@ -4,16 +4,16 @@ import KVBase
 import ShardCore
 
 /// Collects operations and watched records, and finds out whether one group holds them all.
-public struct TransactionPlan: Sendable {
+struct TransactionPlan: Sendable {
     /// A record as clients name it.
-    public struct Place: Hashable, Sendable {
-        public var table: TableID
-        public var key: Bytes
-        public var shard: ShardID
+    struct Place: Hashable, Sendable {
+        var table: TableID
+        var key: Bytes
+        var shard: ShardID
     }
 
     /// Why it cannot be carried out.
-    public enum Obstacle: Hashable, Sendable {
+    enum Obstacle: Hashable, Sendable {
         /// Two records of different groups.
         case apart(Place, Place)
         /// More operations than take effect at once, or more bytes.
@@ -23,9 +23,9 @@ public struct TransactionPlan: Sendable {
     }
 
     /// One operation.
-    public struct Step: Sendable {
+    struct Step: Sendable {
         /// For whom its answer is.
-        public let destination: Destination
+        let destination: Destination
         let route: ClusterMap.Route
         let isWrite: Bool
         /// Both are in `operations`.
@@ -44,12 +44,12 @@ public struct TransactionPlan: Sendable {
     private static let locationByteCount = 12
 
     /// The first one that was met.
-    public private(set) var obstacle: Obstacle?
+    private(set) var obstacle: Obstacle?
     /// False once operations are discarded. Those behind `.apart` are kept, since the plan may be divisible.
-    public private(set) var isComplete = true
-    public private(set) var steps: [Step] = []
+    private(set) var isComplete = true
+    private(set) var steps: [Step] = []
     /// Where it is to be sent: that of the first record. Nil when there is nothing to do.
-    public private(set) var route: ClusterMap.Route?
+    private(set) var route: ClusterMap.Route?
     private var first = Place(table: .none, key: [], shard: .none)
     /// Of the first record that differs from `first`. Nil while the plan names a single key.
     private(set) var secondShard: ShardID?
@@ -60,10 +60,8 @@ public struct TransactionPlan: Sendable {
     /// Of the updates of each name.
     private var updateBytes: [Bytes: Int] = [:]
 
-    public init() {}
-
     /// Nothing is to be done unless the record still has that sequencer; `.zero`: unless there is none.
-    public mutating func watch(
+    mutating func watch(
         _ key: UnsafeRawBufferPointer, at route: ClusterMap.Route, _ sequencer: Sequencer
     ) {
         guard admits(key, at: route) else { return }
@@ -76,7 +74,7 @@ public struct TransactionPlan: Sendable {
     }
 
     /// Takes the next operation. The bytes of `key` and `value` are copied.
-    public mutating func add(
+    mutating func add(
         _ code: OperationCode, flags: OperationFlags = [], expected: Sequencer? = nil,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
         for destination: Destination
@@ -100,12 +98,12 @@ public struct TransactionPlan: Sendable {
     }
 
     /// How much the operations so far may write to the record of a name.
-    public func updateBytes(of name: UnsafeRawBufferPointer) -> Int {
+    func updateBytes(of name: UnsafeRawBufferPointer) -> Int {
         updateBytes[Bytes(name)] ?? 0
     }
 
     /// The value of the operation that carries it out. Precondition: there is no obstacle.
-    public func encode() -> Bytes {
+    func encode() -> Bytes {
         var writer = ByteWriter(reserving: byteCount)
         watchedKeys.withUnsafeBytes { keys in
             let records = watched.map {
@@ -120,7 +118,7 @@ public struct TransactionPlan: Sendable {
     }
 
     /// Whether it has to be atomic only within each shard: it watches nothing, and all its tables say so.
-    public func isDivisible(in map: ClusterMap) -> Bool {
+    func isDivisible(in map: ClusterMap) -> Bool {
         guard watched.isEmpty, !hasQuorumTable, !steps.isEmpty else { return false }
         var previous = TableID.none
         for step in steps where step.route.table != previous {

@@ -2,8 +2,9 @@
 
 import KVBase
 import RESP
-import RouterCore
 import Testing
+
+@testable import RouterCore
 
 final class TestClient: ClientTransport {
     /// Nil once the session has been told of the close.

@@ -2,8 +2,9 @@
 
 import KVBase
 import PubSubCore
-import RouterCore
 import Testing
+
+@testable import RouterCore
 
 final class TestHubs {
     /// The node that serves as the hub; nil during an election.
