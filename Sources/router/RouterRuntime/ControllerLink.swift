@@ -23,7 +23,7 @@ final class ControllerLink {
     private var requests: [UInt32: PendingTableRequest] = [:]
     private var lastRequestID: UInt32 = 0
     private var lastRefresh = Instant.origin
-    /// That no other process ever gets; nil until one was asked for.
+    /// An ID that no other process ever gets; nil until it has been requested.
     private(set) var number: NodeID?
     /// When the first of the table requests was made that ended without an answer; nil once one was answered.
     private(set) var silentSince: Instant?
@@ -47,7 +47,7 @@ final class ControllerLink {
         router = host.router
         choice = ControllerChoice(count: addresses.count)
         for address in addresses {
-            ends.append(ControllerEnd(place: ends.count, address: address, link: self))
+            ends.append(ControllerEnd(index: ends.count, address: address, link: self))
         }
         host.keyring.whenReady { [unowned self] in
             for end in ends { end.start(self.host) }
@@ -84,7 +84,7 @@ final class ControllerLink {
     }
 
     /// For the history of load, which has a gap while no controller acts.
-    func tell(_ clients: [ClientHeat]) {
+    func send(_ clients: [ClientHeat]) {
         guard !clients.isEmpty, let acting, ends[acting].takesClientHeat else { return }
         ends[acting].connection?.send(.clientHeat) { writer in
             for client in clients { client.encode(into: &writer) }
@@ -114,64 +114,64 @@ final class ControllerLink {
         ends[acting].connection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
     }
 
-    fileprivate func didMeasure(_ trip: RoundTrip, from place: Int, _ name: String) {
-        guard place == acting else { return }
+    fileprivate func didMeasure(_ trip: RoundTrip, from index: Int, _ name: String) {
+        guard index == acting else { return }
         host.status.clockOffset.record(
             trip, from: name, now: host.loop.now, wallClock: EventLoop.wallClockNanoseconds())
     }
 
     /// A controller acts: its clock is asked for at once when that is news.
-    private func acts(_ place: Int, in term: Term?) {
-        if choice.didClaimActive(place, term: term) { ping() }
+    private func acts(_ index: Int, in term: Term?) {
+        if choice.didClaimActive(index, term: term) { ping() }
     }
 
-    fileprivate func endDidOpen(_ place: Int, cluster: UInt64) {
+    fileprivate func endDidOpen(_ index: Int, cluster: UInt64) {
         host.learn(cluster: cluster)
-        choice.didConnect(place)
-        ends[place].watch(from: router.core.map.revision)
+        choice.didConnect(index)
+        ends[index].watch(from: router.core.map.revision)
         // A controller that begins waits for every node, unless it is told that one is gone.
         for node in host.lostNodes {
-            ends[place].connection?.send(.unreachable) { $0.write(node) }
+            ends[index].connection?.send(.unreachable) { $0.write(node) }
         }
         sendWaiting()
     }
 
     fileprivate func receive(
-        _ place: Int, _ kind: FrameKind, _ body: UnsafeRawBufferPointer
+        _ index: Int, _ kind: FrameKind, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         var reader = ByteReader(body)
         switch kind {
         case .mapUpdate:
             let update = try MapUpdate(from: &reader)
-            ends[place].isBehind = !router.take(update)
-            if ends[place].isBehind {
-                ends[place].watch(from: .none)
+            ends[index].isBehind = !router.apply(update)
+            if ends[index].isBehind {
+                ends[index].watch(from: .none)
             } else {
-                acts(place, in: Term(update.to.rawValue >> 32))
+                acts(index, in: Term(update.to.rawValue >> 32))
             }
         case .standing:
             let standing = try ControllerStanding(from: &reader)
             if let levels = standing.levels { router.raiseLevel(to: levels.inForce) }
-            ends[place].takesClientHeat = standing.takesClientHeat
+            ends[index].takesClientHeat = standing.takesClientHeat
             guard standing.isActing else {
-                ends[place].isWatched = false
-                choice.didStandBy(place)
+                ends[index].isWatched = false
+                choice.didStandBy(index)
                 return
             }
             // Those of the first release tell the term with the map only.
-            acts(place, in: standing.levels?.term)
-            if !ends[place].isWatched { ends[place].watch(from: router.core.map.revision) }
+            acts(index, in: standing.levels?.term)
+            if !ends[index].isWatched { ends[index].watch(from: router.core.map.revision) }
             sendWaiting()
         case .security: host.keyring.learn(try SecurityState(from: &reader))
         case .quotaShares:
             var shares: [QuotaShare] = []
             while !reader.isAtEnd { shares.append(try QuotaShare(from: &reader)) }
-            if place == acting { router.quotas.apply(shares, now: host.loop.now) }
+            if index == acting { router.quotas.apply(shares, now: host.loop.now) }
         case .tableResponse:
             let id = try reader.readUInt32()
             let error = try reader.readError()
             if error == nil, requests[id]?.request == .number { number = try reader.read() }
-            finish(id, error, from: place)
+            finish(id, error, from: index)
         default:
             throw DatabaseError(
                 .malformed,
@@ -180,9 +180,9 @@ final class ControllerLink {
         }
     }
 
-    fileprivate func endDidClose(_ place: Int) {
-        choice.didDisconnect(place)
-        for (id, request) in requests.sorted(by: { $0.key < $1.key }) where request.end == place {
+    fileprivate func endDidClose(_ index: Int) {
+        choice.didDisconnect(index)
+        for (id, request) in requests.sorted(by: { $0.key < $1.key }) where request.end == index {
             requests[id]!.end = nil
             if request.request.isRepeatable { continue }
             requests[id] = nil
@@ -198,8 +198,7 @@ final class ControllerLink {
     // MARK: Tables
 
     /// Asks the active controller; `completion` gets its answer, or an error of the router's own.
-    /// Never before this returns: whoever asks has a command at hand, and goes on with the next
-    /// ones when that is done.
+    /// Never completes before this returns, because the caller is in the middle of a command.
     func request(
         _ request: TableRequest, for origin: RequestOrigin? = nil,
         unless objection: (() -> DatabaseError?)? = nil,
@@ -239,9 +238,9 @@ final class ControllerLink {
         return !requests.isEmpty
     }
 
-    private func finish(_ id: UInt32, _ error: DatabaseError?, from place: Int) {
-        guard let request = requests[id], request.end == place else { return }
-        if request.request == .confirmMap, error == nil, ends[place].isBehind {
+    private func finish(_ id: UInt32, _ error: DatabaseError?, from index: Int) {
+        guard let request = requests[id], request.end == index else { return }
+        if request.request == .confirmMap, error == nil, ends[index].isBehind {
             // From before it knew: `advance` asks again, behind the request for the map.
             requests[id]!.end = nil
             return
@@ -288,7 +287,7 @@ final class ControllerLink {
 
 /// One controller's address and the connection to it.
 private final class ControllerEnd: RPCConnectionDelegate {
-    private let place: Int
+    private let index: Int
     private let address: SocketAddress
     private unowned let link: ControllerLink
     private var client: RPCClient?
@@ -301,8 +300,8 @@ private final class ControllerEnd: RPCConnectionDelegate {
     private var isClosed = false
     private var telemetryCursor = TelemetryOutbox.Cursor()
 
-    init(place: Int, address: SocketAddress, link: ControllerLink) {
-        self.place = place
+    init(index: Int, address: SocketAddress, link: ControllerLink) {
+        self.index = index
         self.address = address
         self.link = link
     }
@@ -331,9 +330,9 @@ private final class ControllerEnd: RPCConnectionDelegate {
 
     func connectionDidOpen(_ connection: RPCConnection) {
         let name = connection.peer?.name ?? ""
-        connection.didMeasure = { [unowned self] in link.didMeasure($0, from: place, name) }
+        connection.didMeasure = { [unowned self] in link.didMeasure($0, from: index, name) }
         lastError = nil
-        link.endDidOpen(place, cluster: connection.peer?.cluster ?? 0)
+        link.endDidOpen(index, cluster: connection.peer?.cluster ?? 0)
         telemetryCursor = TelemetryOutbox.Cursor()
         sendTelemetry()
     }
@@ -341,7 +340,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        try link.receive(place, kind, body)
+        try link.receive(index, kind, body)
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
@@ -354,6 +353,6 @@ private final class ControllerEnd: RPCConnectionDelegate {
                 event: .controllerLost)
         }
         lastError = reason
-        link.endDidClose(place)
+        link.endDidClose(index)
     }
 }

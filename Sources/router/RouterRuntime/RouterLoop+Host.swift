@@ -76,7 +76,7 @@ extension RouterLoop: RouterHost {
 
     func recordUnauthenticatedClient(host: String, user: String) {
         let time = wallClock / 1_000_000
-        status.unprovenClients.withLock { $0.note(host, user, at: time) }
+        status.unprovenClients.withLock { $0.record(host, user, at: time) }
     }
 
     private static let runID = (0..<5).map { _ in

@@ -32,7 +32,7 @@ final class RouterLoop: LoopService {
     /// How often to look for clients that requiring authentication would lock out.
     private static let surveyInterval = Nanoseconds.seconds(10)
     private static let quotaInterval = Nanoseconds.milliseconds(500)
-    /// As `kvrouter.socket` has it: those who come while the router restarts wait in this queue.
+    /// This matches `kvrouter.socket`. Clients that connect while the router restarts wait in this queue.
     private static let backlog = 4_096
 
     let loop: EventLoop
@@ -60,7 +60,7 @@ final class RouterLoop: LoopService {
     /// When KV.READY was asked for last.
     var checkedAt: Instant?
     private var phase = Phase.serving
-    /// Of all that held since the start: requests may still be tried for so long.
+    /// The longest request deadline since the start, for which requests may still be retried after a reload.
     private var longestDeadline: Nanoseconds
 
     /// A router ends step by step.
@@ -281,11 +281,11 @@ final class RouterLoop: LoopService {
         loop.schedule(after: delay) { [unowned self] in leave(within: Self.stopMax - delay) }
     }
 
-    /// Accepts nobody any more, and ends the loop when all that was asked is answered and written.
+    /// Stops accepting clients, and ends the loop once all replies are written.
     /// A socket that systemd keeps goes on taking connections for the next process.
     private func leave(within time: Nanoseconds) {
         for listener in listeners { listener.close() }
-        controllers.tell(router.meter.take())
+        controllers.send(router.meter.takeReport())
         // What clients had sent by now is in their sockets: one more turn takes it in.
         loop.schedule(after: .milliseconds(1)) { [unowned self] in router.shutdown = .parting }
         loop.schedule(after: Router.partingTime) { [unowned self] in

@@ -188,7 +188,7 @@ extension RouterOptions {
         let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }
         let former = settings.former.optionalString("auth.password").map { Bytes($0.utf8) }
         core.formerPassword = former == own || former?.isEmpty == true ? nil : former
-        // Where all of it is taken for a remark, nobody gets in by saying nothing.
+        // If the whole password was parsed as a comment, an empty password must not be accepted.
         core.password = own?.isEmpty == true ? core.formerPassword ?? own : own
         core.takesOnlyTLS = settings.boolean("clients.tls-only")
         proxies = settings.list("proxy.from").compactMap(HostNetwork.init)

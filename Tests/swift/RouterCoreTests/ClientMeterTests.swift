@@ -18,12 +18,12 @@ import Testing
             ClientHeat(name: name, shards: [ShardHeat(shard: ShardID(shard), heat: heat)])
         }
         #expect(
-            meter.take() == [
+            meter.takeReport() == [
                 told("report", 2, Heat(reads: 1, bytes: 50_000, time: 410)),
                 told("cart", 1, Heat(reads: 1, writes: 1, bytes: 105, time: 67)),
             ])
         #expect(!meter.isValid(tickets[0]) && !meter.isValid(ClientMeter.Ticket()))
-        #expect(meter.take().isEmpty)
+        #expect(meter.takeReport().isEmpty)
     }
 
     @Test func furtherShardsStandTogether() {
@@ -32,7 +32,7 @@ import Testing
         for shard in 1...UInt32(5_000) {
             meter.count(isWrite: false, bytes: 0, of: ShardID(shard), by: ticket)
         }
-        let shards = meter.take()[0].shards
+        let shards = meter.takeReport()[0].shards
         #expect(shards.count == 4_097 && shards.last?.shard == ShardID.none)
         #expect(shards.reduce(0) { $0 + $1.heat.reads } == 5_000)
     }
@@ -43,6 +43,6 @@ import Testing
             let ticket = meter.ticket(for: "pod-\(number)")
             meter.count(isWrite: true, bytes: number * 500, of: ShardID(1), by: ticket)
         }
-        #expect(meter.take().map(\.name) == (16_128..<16_384).reversed().map { "pod-\($0)" })
+        #expect(meter.takeReport().map(\.name) == (16_128..<16_384).reversed().map { "pod-\($0)" })
     }
 }

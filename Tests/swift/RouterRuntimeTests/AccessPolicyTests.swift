@@ -28,7 +28,7 @@ import Testing
         case .password(.verifiers, let account): "verifier \(account.name)"
         case .password(.texts, let account): "setting \(account.name)"
         case .password(.none, _): "impossible"
-        case .nobody: "nobody"
+        case .unknownUser: "nobody"
         }
     }
 
@@ -147,7 +147,7 @@ import Testing
     /// A router that has just joined a closed cluster knows no users, and must not say that they are wrong.
     @Test func beforeUsersAreKnownNobodyIsRefusedForGood() {
         let book = AccessPolicy(SecurityState(mode: .require))
-        #expect(book.isUntold)
+        #expect(book.isUninitialized)
         #expect {
             try book.account(of: certificate(Identity(.user, "app")))
         } throws: { ($0 as? DatabaseError)?.code == .unavailable }

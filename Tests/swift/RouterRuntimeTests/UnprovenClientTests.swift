@@ -8,9 +8,9 @@ import Testing
 
     @Test func tellsThoseOfTheLastDay() {
         var clients = UnauthenticatedClients()
-        clients.note("10.0.0.8", "default", at: 1_000)
-        clients.note("10.0.0.7", "app\"", at: 2_000)
-        clients.note("10.0.0.8", "default", at: 3_000)
+        clients.record("10.0.0.8", "default", at: 1_000)
+        clients.record("10.0.0.7", "app\"", at: 2_000)
+        clients.record("10.0.0.8", "default", at: 3_000)
         #expect(
             clients.text(at: 4_000) == """
                 {"clients":[{"address":"10.0.0.7","user":"app\\"","lastSeen":2000},\
@@ -23,7 +23,7 @@ import Testing
 
     @Test func holdsSoManyOnly() {
         var clients = UnauthenticatedClients()
-        for number in 0..<11_000 { clients.note("host-\(number)", "u", at: 1) }
+        for number in 0..<11_000 { clients.record("host-\(number)", "u", at: 1) }
         #expect(clients.text(at: 2).split(separator: "{").count == 10_001)
     }
 }

@@ -60,7 +60,7 @@ import Testing
         var book = ResponseHistory()
         var told: [UInt64] = []
         for commands in [1, 11, 111] as [UInt64] {
-            book.take(ResponseHistory.Counts(commands: commands), uptime: .zero, clock: 0)
+            book.record(ResponseHistory.Counts(commands: commands), uptime: .zero, clock: 0)
             told.append(book.recent.commands)
             book.turn()
         }
@@ -70,7 +70,7 @@ import Testing
     @Test func troublesAreKeptForADay() {
         var book = ResponseHistory()
         for minute in 1...UInt64(30 * 60) {
-            book.take(
+            book.record(
                 ResponseHistory.Counts(errors: minute, slow: 2 * minute),
                 uptime: .seconds(minute * 60),
                 clock: minute * 60_000)
@@ -80,7 +80,7 @@ import Testing
             book.troubles.first
                 == ResponseHistory.Trouble(at: 6 * Self.hour + 300_000, slow: 10, errors: 5))
         // The clock is set back.
-        book.take(
+        book.record(
             ResponseHistory.Counts(errors: 1_801, slow: 3_600), uptime: .zero, clock: Self.hour)
         #expect(book.troubles == [ResponseHistory.Trouble(at: Self.hour, slow: 0, errors: 1)])
     }

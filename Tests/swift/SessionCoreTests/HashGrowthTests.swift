@@ -13,7 +13,7 @@ import Testing
 
     private mutating func note(after milliseconds: UInt64 = 0, isNew: Bool = false) -> Bool {
         now = now + .milliseconds(milliseconds)
-        return growth.note(name, isNew: isNew, now: now)
+        return growth.recordLarge(name, isNew: isNew, now: now)
     }
 
     private mutating func admits(_ byteCount: Int) -> Bool {
@@ -75,7 +75,7 @@ import Testing
 
     @Test mutating func thereIsRoomForThoseThatComeLater() {
         for number in 0..<2_000 {
-            #expect(growth.note(Bytes("\(number)".utf8), isNew: false, now: now) == false)
+            #expect(growth.recordLarge(Bytes("\(number)".utf8), isNew: false, now: now) == false)
         }
         #expect(note(after: 10_001) == false)
         #expect(note(after: 1_000) == true)
@@ -86,7 +86,7 @@ import Testing
         var names = (0..<3_000).map { Bytes("\($0)".utf8) }
         for _ in 0..<4 {
             names.removeAll { name in
-                guard growth.note(name, isNew: false, now: now) else { return false }
+                guard growth.recordLarge(name, isNew: false, now: now) else { return false }
                 return !growth.end(name, nil, now: now)
             }
             now = now + .seconds(2)

@@ -12,7 +12,7 @@ struct AccessPolicy {
         /// The password has to be right.
         case password(PasswordCheck.Secret, Account)
         /// No password is.
-        case nobody
+        case unknownUser
     }
 
     /// The credential that a session logged in with.
@@ -54,7 +54,7 @@ struct AccessPolicy {
 
     /// This router just joined a cluster that requires authentication, and has not received its
     /// users yet.
-    var isUntold: Bool { state.number == 0 && state.mode == .require }
+    var isUninitialized: Bool { state.number == 0 && state.mode == .require }
 
     private var hasDefaultUser: Bool { state.user(named: User.defaultName) != nil }
 
@@ -89,24 +89,26 @@ struct AccessPolicy {
         return accounts[login.user].flatMap { $0.verifiers.contains(verifier) ? $0 : nil }
     }
 
-    static let untold = DatabaseError(
+    static let uninitialized = DatabaseError(
         .unavailable, "this router has not loaded the cluster's users yet: try again")
 
     func claim(_ name: String) -> Claim {
         if let user = state.user(named: name) {
-            guard let account = accounts[name] else { return .nobody }
+            guard let account = accounts[name] else { return .unknownUser }
             guard user.passwords.isEmpty else {
                 return .password(.verifiers(user.passwords), account)
             }
             // Others without a password have a certificate.
-            return name == User.defaultName && state.mode != .require ? .welcome(account) : .nobody
+            return name == User.defaultName && state.mode != .require
+                ? .welcome(account) : .unknownUser
         }
         guard ownPasswords.isEmpty || hasDefaultUser else {
-            return name == User.defaultName ? .password(.texts(ownPasswords), everybody) : .nobody
+            return name == User.defaultName
+                ? .password(.texts(ownPasswords), everybody) : .unknownUser
         }
         // Client libraries send a configured user name even where none is required.
         guard !hasDefaultUser, name == User.defaultName || !hasClients, let stranger else {
-            return .nobody
+            return .unknownUser
         }
         return .welcome(stranger)
     }
@@ -126,7 +128,7 @@ struct AccessPolicy {
             throw refuse("its CA is no longer trusted")
         }
         switch identity.kind {
-        case .user where isUntold: throw Self.untold
+        case .user where isUninitialized: throw Self.uninitialized
         case .user:
             guard let account = accounts[identity.name] else {
                 throw refuse("no such user, or the user is disabled")

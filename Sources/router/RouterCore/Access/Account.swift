@@ -3,17 +3,17 @@
 import KVBase
 import SecurityCore
 
-/// Of one user in one state of the cluster's security: all its sessions share it, and get another one when that changes.
+/// The permissions of one user. All its sessions share this object, and get a new one when security settings change.
 final class Account: Sendable {
     let name: String
     let role: OperatorRole?
     let rules: [AccessRule]
     let rights: CompiledPermissions
-    /// Of the user's current passwords.
+    /// The verifiers of the user's current passwords.
     let verifiers: [Bytes]
-    /// One of the cluster's users, and not whoever is held to none of them.
+    /// It is one of the cluster's users, rather than the implicit default user.
     let isUser: Bool
-    /// May do everything with every name: nobody looks at names for it.
+    /// It has all permissions on all keys, so its commands' keys are not checked.
     let isFree: Bool
 
     init(_ user: User) {

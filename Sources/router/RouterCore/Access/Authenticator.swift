@@ -96,7 +96,9 @@ final class Authenticator {
     /// of use, and those may stay idle if they have a certificate or need no password.
     func classifySilentClient() {
         guard !connection.authentication.isIdentified, pipeline.mode == .open else { return }
-        if connection.transport.isSecure, connection.transport.isOpen, !router.access.isUntold {
+        if connection.transport.isSecure, connection.transport.isOpen,
+            !router.access.isUninitialized
+        {
             return identify()
         }
         setLoginPending(router.access.stranger == nil || connection.lacksRequiredTLS)
@@ -129,8 +131,8 @@ final class Authenticator {
             "the client sent more than \(LoginAllowance.bytesMax >> 10) KiB or"
             + " \(LoginAllowance.commandsMax) commands before authentication"
         connection.recordRefusal(connection.authentication.isBarred ? .plainText : .login, cause)
-        return router.access.isUntold
-            ? AccessPolicy.untold
+        return router.access.isUninitialized
+            ? AccessPolicy.uninitialized
             : DatabaseError(
                 .unauthenticated,
                 connection.authentication.isBarred
@@ -144,7 +146,9 @@ final class Authenticator {
     func logIn(
         _ user: Bytes, _ password: Bytes, _ welcome: @escaping (UInt32) -> Void
     ) {
-        guard !router.access.isUntold else { return pipeline.reply(AccessPolicy.untold) }
+        guard !router.access.isUninitialized else {
+            return pipeline.reply(AccessPolicy.uninitialized)
+        }
         guard password.count <= PasswordCheck.bytesMax else {
             return pipeline.reply(
                 DatabaseError(
@@ -161,7 +165,7 @@ final class Authenticator {
             setAccount(stranger, .none)
             return welcome(slot)
         case .password(let wanted, _): secret = wanted
-        case .nobody: secret = .none
+        case .unknownUser: secret = .none
         }
         let destination = pipeline.destination(slot, 0)
         let end: (Bytes?) -> Void = { [weak self] in

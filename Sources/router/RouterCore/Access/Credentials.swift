@@ -26,7 +26,7 @@ public enum PasswordCheck {
 
     /// What a password is compared with.
     public enum Secret: Equatable, Sendable {
-        /// As `Password` writes them.
+        /// The verifiers are in the format of `Password`.
         case verifiers([Bytes])
         /// The forms of the password in this router's settings.
         case texts([Bytes])
@@ -34,7 +34,7 @@ public enum PasswordCheck {
         case none
     }
 
-    /// A client that waits for a check. The check is skipped if nobody waits for it any more.
+    /// A client that waits for a check. The check is skipped once no client waits for it.
     public struct Asker {
         public var isWaiting: () -> Bool
         /// `match`: the entry of the secret that the password matched; nil if it is wrong.

@@ -42,7 +42,7 @@ public struct LoginGate {
     }
 
     private static let delayMax = Nanoseconds.seconds(10)
-    /// For a password that was wrong before. It is not a new guess, and delays nobody else.
+    /// For a password that was wrong before. It is not a new guess, and delays no other client.
     private static let repeatedDelay = Nanoseconds.seconds(1)
     private static let cachedMax = 10_000
     /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.

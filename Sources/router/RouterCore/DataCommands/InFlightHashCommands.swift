@@ -19,14 +19,14 @@ struct InFlightHashCommands: Sendable {
     private struct Entry {
         var slot: UInt32
         var command: Bytes
-        /// Of the map that had no table of the name.
+        /// The revision of the map that had no table of that name.
         var revision: Revision
         var table = TableID.none
     }
 
-    /// In the order of their slots. Those that are answered go when somebody looks.
+    /// Entries are in the order of their slots. Answered ones are removed lazily.
     private var entries: [Entry] = []
-    /// Of all entries.
+    /// The total size of the entries' commands.
     private var byteCount = 0
     /// Some may have to be executed again.
     private(set) var hasRefused = false
@@ -48,7 +48,7 @@ struct InFlightHashCommands: Sendable {
         hasRefused = false
     }
 
-    /// Whether one is under way that was sent by another map than that of `revision`.
+    /// Whether a command in flight was routed by another revision of the map.
     mutating func isBehind(_ revision: Revision, in ring: ReplyRing) -> Bool {
         guard let first = entries.first, first.revision != revision else { return false }
         dropFirstAnswered(ring)
@@ -62,7 +62,7 @@ struct InFlightHashCommands: Sendable {
         return byteCount > byteCountMax
     }
 
-    /// Whether one that is under way in front of `slot` is such.
+    /// Whether a command in flight before `slot` satisfies the predicate.
     func contains(
         before slot: UInt32, in ring: ReplyRing,
         where isSuch: (_ slot: UInt32, _ command: Bytes) -> Bool
@@ -74,11 +74,11 @@ struct InFlightHashCommands: Sendable {
     }
 
     /// Precondition for those that take a slot: it is open, and its command is kept.
-    func command(of slot: UInt32) -> Bytes { entries[place(of: slot)].command }
+    func command(of slot: UInt32) -> Bytes { entries[index(of: slot)].command }
 
     /// The command met the claim of `table`.
     mutating func refuse(_ slot: UInt32, by table: TableID) {
-        entries[place(of: slot)].table = table
+        entries[index(of: slot)].table = table
         hasRefused = true
     }
 
@@ -96,7 +96,7 @@ struct InFlightHashCommands: Sendable {
     /// Removes the command returned by `nextRefused`, which is being retried.
     mutating func removeFirst() { byteCount -= entries.removeFirst().command.count }
 
-    /// Those in front of the first that is not: for what is asked with each command.
+    /// Removes only the answered entries at the front, which is cheap enough to do for each command.
     private mutating func dropFirstAnswered(_ ring: ReplyRing) {
         let count = entries.firstIndex { ring.isOpen($0.slot) } ?? entries.count
         guard count > 0 else { return }
@@ -109,7 +109,7 @@ struct InFlightHashCommands: Sendable {
         byteCount = entries.reduce(0) { $0 + $1.command.count }
     }
 
-    private func place(of slot: UInt32) -> Int {
+    private func index(of slot: UInt32) -> Int {
         var low = 0
         var high = entries.count - 1
         while low < high {

@@ -1,4 +1,4 @@
-// The arguments of commands one by one, from the line that people read: redis-cli makes its hints of them.
+// Parses a command's usage line into the arguments from which redis-cli builds its hints.
 
 import RESP
 
@@ -8,7 +8,7 @@ struct CommandArgument: Equatable {
         case string, integer, double, pattern, oneof, block
         case pureToken = "pure-token"
 
-        /// Of what a form calls so.
+        /// Infers the kind from an argument's name in a `CommandSpec.form`.
         fileprivate init(named name: String) {
             self =
                 switch name {
@@ -29,10 +29,10 @@ struct CommandArgument: Equatable {
     var token: String?
     var isOptional = false
     var isMultiple = false
-    /// Of `oneof` and `block`.
+    /// The members of a `oneof` or a `block`.
     var parts: [CommandArgument] = []
 
-    /// Those of a `CommandSpec.form`.
+    /// Parses the arguments of a `CommandSpec.form`.
     static func parse(_ form: String) -> [CommandArgument] {
         let spaced = form.reduce(into: "") { text, character in
             text += "[]".contains(character) ? " \(character) " : String(character)

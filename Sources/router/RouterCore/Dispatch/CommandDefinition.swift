@@ -19,7 +19,7 @@ struct CommandDefinition: Sendable {
     /// What happens to the command between MULTI and EXEC.
     enum AfterMulti {
         case queue, run
-        /// With this message, and without aborting the transaction.
+        /// It fails with this message, without aborting the transaction.
         case reject(String)
     }
 

@@ -3,7 +3,7 @@
 import RedisCommands
 
 struct CommandTraits: Sendable {
-    /// Who receives the responses.
+    /// The executor that receives the responses.
     enum Handler { case collector, scan, exchange, transaction, watch, nameLookup, program }
 
     /// What a successful response contains.
@@ -13,7 +13,7 @@ struct CommandTraits: Sendable {
     enum TypeRule {
         case accept, treatAsMissing
         case reject
-        /// With advice on dropping the table.
+        /// The error advises dropping the table.
         case rejectTable
     }
 

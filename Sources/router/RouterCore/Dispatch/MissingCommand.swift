@@ -1,4 +1,4 @@
-// What to use instead of the commands of Redis that there are not.
+// Advice on what to use instead of unsupported Redis commands.
 
 enum MissingCommand {
     private static let families: [(names: String, advice: String)] = [

@@ -1,14 +1,15 @@
-// Inline hashes that have outgrown their records, and become tables if they stay so.
+// Converts large inline hashes to tables where they cannot have pages: below format version 6, with
+// `hashes.convert`, or while `_keys` is split.
 
 import KVBase
 
 struct HashGrowth {
     private enum Stage: Equatable {
-        /// It may yet get a deadline, as objects in a cache do, and then no table is made of it.
+        /// It may yet get a TTL, as cached objects do, and is not converted then.
         case large(since: Instant)
         /// A controller makes the table.
         case asked
-        /// No table is made of it until then, and nobody waits.
+        /// It is not converted before then, and writes do not wait.
         case refused(until: Instant)
     }
 
@@ -18,23 +19,23 @@ struct HashGrowth {
         var byteCount = 0
     }
 
-    /// A hash is large for so long, or gets so many bytes more, before a controller is asked.
+    /// A large hash is converted after this time, or after `patientBytes` more have been written to it.
     private static let patience = Nanoseconds.seconds(1)
     private static let patientBytes = 64 << 10
-    /// Whoever wants to write more to it waits for the table.
+    /// Writes to a large hash beyond this many bytes wait for its table.
     private static let byteCountMax = 256 << 10
-    /// How long a hash stays one of which no table could be made; and how long one counts as large.
+    /// How long a failed conversion is not retried, and how long a hash counts as large.
     private static let memory = Nanoseconds.seconds(10)
     private static let hashesMax = 1_000
 
     private var hashes: [Bytes: Hash] = [:]
-    /// When those were looked for last whose time is over.
+    /// When expired entries were last removed.
     private var sweptAt = Instant.origin
     private var lastError: DatabaseError?
 
     /// An update has left the hash large, and without a deadline. `isNew`: there was none of the name before. True: a
     /// controller is to be asked for a table.
-    mutating func note(_ name: Bytes, isNew: Bool, now: Instant) -> Bool {
+    mutating func recordLarge(_ name: Bytes, isNew: Bool, now: Instant) -> Bool {
         switch hashes[name]?.stage {
         case .asked: return false
         case .refused(let end) where now < end: return false
@@ -51,7 +52,7 @@ struct HashGrowth {
         }
     }
 
-    /// Each hash stays for its time: if later ones took its place, none of many would stay long enough.
+    /// Entries are not evicted early, since among many hashes none would then stay long enough to be converted.
     private mutating func hasRoom(now: Instant) -> Bool {
         if hashes.count >= Self.hashesMax, now - sweptAt >= Self.patience {
             sweptAt = now
@@ -66,14 +67,14 @@ struct HashGrowth {
         return hashes.count < Self.hashesMax
     }
 
-    /// A controller has answered; `error`: why there is no table. True when that is news.
+    /// Records the result of a conversion. Returns true for an error that differs from the last one.
     mutating func end(_ name: Bytes, _ error: DatabaseError?, now: Instant) -> Bool {
         hashes[name] = error.map { _ in Hash(stage: .refused(until: now + Self.memory)) }
         defer { lastError = error }
         return error != nil && error != lastError
     }
 
-    /// Whether so many bytes more can be written to the hash before it is a table.
+    /// Whether `byteCount` more bytes can be written to the hash before it is a table.
     mutating func admits(_ byteCount: Int, to name: UnsafeRawBufferPointer, now: Instant) -> Bool {
         guard !hashes.isEmpty, let hash = hashes[Bytes(name)] else { return true }
         switch hash.stage {
@@ -91,19 +92,19 @@ struct HashGrowth {
 
 extension Router {
     /// An update has left an inline hash large, or made it so: it becomes a table if it stays
-    /// large. Nobody waits for that.
+    /// large. No command waits for that.
     func recordLargeHash(_ name: Bytes, isNew: Bool) {
-        // One that is a table by now had answered before.
+        // The response may predate the hash's conversion.
         let canGrow = name.withUnsafeBytes {
             Limits.isValidTableName($0) && core.map.clientTable(named: $0) == nil
         }
-        if canGrow, growth.note(name, isNew: isNew, now: now) { grow(name) {} }
+        if canGrow, growth.recordLarge(name, isNew: isNew, now: now) { grow(name) {} }
     }
 
-    /// Has a table made of an inline hash. `then`: there is one, or it stays as it is.
+    /// Converts an inline hash to a table. `then` runs whether or not that succeeds.
     func grow(_ name: Bytes, _ then: @escaping () -> Void) {
         ensureTable(name, isHash: true) { [unowned self] error in
-            // One that was deleted meanwhile is like others when it comes again.
+            // A hash that was deleted meanwhile may be converted if it is created again.
             let error = error?.code == .tableNotFound ? nil : error
             if growth.end(name, error, now: now), let error {
                 host.log(.hashNotConverted(error))

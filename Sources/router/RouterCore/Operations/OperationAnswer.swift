@@ -36,13 +36,13 @@ struct OperationAnswer {
             payload: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
-    /// There is one, of which nothing but `payload` matters.
+    /// A record exists, and only `payload` is known of it.
     static func found(_ payload: UnsafeRawBufferPointer) -> OperationAnswer {
         OperationAnswer(error: nil, flags: .found, sequencer: .zero, payload: payload)
     }
 
     var isFound: Bool { flags.contains(.found) }
-    /// Who has a write that succeeded.
+    /// The replicas that have a successful write.
     var holders: WriteAcks { flags.holders }
 
     /// How old the state may be that a read was answered with, and the value. A leader's answer does not say it: when
@@ -100,10 +100,10 @@ struct OperationAnswer {
         return try ValueAnswer.read(&reader)
     }
 
-    /// Those of a transaction's operations, in their order.
+    /// Returns the responses to a transaction's operations, in their order.
     func parts() throws(DatabaseError) -> [OperationAnswer] {
         var reader = ByteReader(payload)
-        // Whoever has one has all.
+        // A replica that has one operation of a transaction has all of them.
         let holders = flags.intersection(.byAll)
         return try reader.readList(elementBytesMin: 6 + Sequencer.byteCount) {
             (reader) throws(DatabaseError) in
@@ -118,7 +118,7 @@ struct OperationAnswer {
         }
     }
 
-    /// The error with its sentence; nil when the operation succeeded.
+    /// The error with its message; nil when the operation succeeded.
     var databaseError: DatabaseError? {
         guard let error else { return nil }
         if error == .conditionFailed { return .conditionFailed(found: sequencer) }

@@ -27,7 +27,7 @@ struct FieldList {
 
     var isEmpty: Bool { unsent.isEmpty }
 
-    /// Those that have not been applied.
+    /// The number of fields that have not been applied.
     var fieldCount: Int { unsent.count / stride }
 
     var partFieldCount: Int { partCount / stride }

@@ -43,7 +43,7 @@ final class HubCall {
 /// Publications keep their order. Other requests may overtake them, because those run alone on their connection.
 struct HubQueue {
     static let weightMax = 64 << 20
-    /// Of each kind in a batch, which may exceed it by one request. It also bounds their number.
+    /// The weight of each kind in a batch, which may exceed it by one request. It also bounds their number.
     private static let batchWeight = 512 << 10
 
     private var publications: [HubCall] = []

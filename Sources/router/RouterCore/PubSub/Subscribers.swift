@@ -7,7 +7,7 @@ import PubSubCore
 final class Subscribers {
     /// Unread bytes above which a subscriber is disconnected.
     static let unreadBytesMax = 32 << 20
-    /// Of all subscribers together. Above it, those with the most are disconnected until a quarter is free.
+    /// The limit for all subscribers together. Above it, those with the most are disconnected until a quarter is free.
     static let totalUnreadBytesMax = 512 << 20
 
     private unowned let router: Router

@@ -91,7 +91,7 @@ public struct QuorumRouter {
         var joined: [JoinedOperation] = []
         /// It is answered with one before it.
         var isJoined = false
-        /// Somebody was waited for since the client has its answer.
+        /// It has waited for an owner after the client got its response.
         var isLate = false
 
         var key: Bytes { turn?.key ?? [] }
@@ -131,7 +131,7 @@ public struct QuorumRouter {
         var isNear = false
         /// Kept an operation waiting, and has answered nothing since.
         var isSilent = false
-        /// Of requests that are not answered.
+        /// The size of the requests that have no response yet.
         var pendingBytes = 0
     }
 
@@ -322,7 +322,7 @@ public struct QuorumRouter {
         links[node]!.isSilent = false
     }
 
-    /// What had left for the node is not answered any more. Nobody knows what became of the writes; whoever was only asked
+    /// Requests that were sent to the node get no response now. The outcome of its writes is unknown, and its reads
     /// need not be waited for.
     mutating func nodeDidClose(
         _ node: NodeID, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
@@ -625,11 +625,11 @@ public struct QuorumRouter {
     }
 
     private mutating func look(at serial: UInt64, _ time: Instant) {
-        // One that is due earlier than others waits for them: nobody is patient for longer.
+        // The queue stays sorted, because an entry that is due before the last one is delayed until then.
         looks.append((max(time, looks.last?.at ?? .origin), serial))
     }
 
-    /// Whom to ask first: who is in reach and answers, then who is near; equal ones take turns.
+    /// Orders owners by preference: reachable and responsive first, then the nearest. Equal ones take turns.
     private func arrange(
         _ placement: QuorumPlacement, of group: GroupID, _ serial: UInt64, _ map: ClusterMap
     ) -> QuorumPlacement {
@@ -660,7 +660,7 @@ public struct QuorumRouter {
 }
 
 extension QuorumOperation.Goal {
-    /// Of what it writes.
+    /// The size of what it writes.
     var byteCount: Int {
         switch self {
         case .read, .repair: 0

@@ -26,7 +26,7 @@ enum QuorumWork {
 
     var isWaiting: Bool { if case .waiting = self { true } else { false } }
 
-    /// Nobody else has to hear of it.
+    /// No further owner needs a request.
     var isOver: Bool {
         switch self {
         case .waiting: false
@@ -35,7 +35,7 @@ enum QuorumWork {
         }
     }
 
-    /// Of its requests; nil before it begins.
+    /// The epoch of its requests; nil before it begins.
     var epoch: Epoch? {
         switch self {
         case .waiting: nil

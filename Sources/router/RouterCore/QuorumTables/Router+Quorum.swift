@@ -1,4 +1,4 @@
-// The way of operations on quorum tables between clients, the core that decides, and nodes.
+// Passes operations on quorum tables between clients, `QuorumRouter` and nodes.
 
 import KVBase
 import QuorumCore
@@ -6,10 +6,10 @@ import ShardCore
 import WireProtocol
 
 extension Router {
-    /// Quorum tables are there.
+    /// The cluster's format version supports quorum tables.
     var knowsQuorumTables: Bool { level >= .quorumTables }
 
-    /// Takes over an operation on one key; the error, if any, is the answer.
+    /// Submits an operation on one key. A returned error is its response.
     func submit(
         _ goal: QuorumOperation.Goal, _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
         _ destination: Destination
@@ -19,7 +19,7 @@ extension Router {
             into: &quorumEffects)
     }
 
-    /// Takes over a page of a list.
+    /// Submits the request for one page of a scan.
     func submit(
         _ page: PageRequest, _ route: ClusterMap.Route, _ destination: Destination
     ) -> DatabaseError? {
@@ -40,7 +40,7 @@ extension Router {
         }
     }
 
-    /// Tells clients what their operations have come to.
+    /// Delivers the results of finished operations to their clients.
     func settleQuorumEffects() {
         guard !quorumEffects.isSettled else { return }
         let current = quorumEffects

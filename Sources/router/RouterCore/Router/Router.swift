@@ -45,7 +45,7 @@ public final class Router {
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
-    /// Who waits to learn whether a table is gone, or for one to be created.
+    /// Callers that wait to learn whether a table is gone, or for one to be created.
     private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations:
         [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
@@ -132,15 +132,15 @@ public final class Router {
         if level >= .loggedUpdates { core.numberWrites(as: name) }
     }
 
-    /// Nodes have forms for plain keys, deadlines and transactions.
+    /// Nodes support plain keys, TTLs and transactions.
     var hasPlainKeys: Bool { level >= .loggedUpdates }
-    /// The first controller that answers tells the level, and then the map.
+    /// The first controller that responds sends the format version before the map.
     var knowsLevel: Bool { core.map.revision != .none }
 
-    /// Nodes take reads that any replica may answer, and writes that say who has to have them.
+    /// Nodes accept stale reads, and writes with their own acknowledgement level.
     var knowsRequestLevels: Bool { level >= .consistencyLevels }
 
-    /// Nodes of the first level take no longer request for a list than a value may be.
+    /// At format version 1, a list request may be no larger than a value.
     var listRequestBytesMax: Int {
         level < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
     }
@@ -201,7 +201,7 @@ public final class Router {
         updateStatus()
     }
 
-    /// It carries out nothing more on this connection, which ends now.
+    /// The node closes this connection, and will execute none of its outstanding requests.
     public func nodeDidFinish(_ node: NodeID) {
         tick()
         core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
@@ -245,7 +245,7 @@ public final class Router {
         }
     }
 
-    /// A node tells what became of writes that a former leader has not answered.
+    /// A node reports the outcomes of writes that a former leader has not answered.
     public func receiveFates(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
@@ -303,8 +303,8 @@ public final class Router {
 
     // MARK: Map
 
-    /// Takes over an update; false when a full one is needed.
-    public func take(_ update: MapUpdate) -> Bool {
+    /// Applies a map update. Returns false if a full one is needed.
+    public func apply(_ update: MapUpdate) -> Bool {
         tick()
         let held = core.map.revision
         // A controller that is behind tells nothing new, except perhaps about leaders.

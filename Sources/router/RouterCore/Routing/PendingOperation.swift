@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Whom an answer is for: a client, one of its reply slots, one part of that slot's command.
+/// Where a response belongs: a client, one of its reply slots, and one part of that slot's command.
 struct Destination: Hashable, Sendable {
     var client: UInt32
     var slot: UInt32
@@ -33,7 +33,7 @@ struct PendingOperation {
         /// or the connection ends, so that no late answer meets another operation.
         case abandoned
         /// A write that its client knows to be with the leader alone; the place stays taken until a majority has it.
-        case told
+        case unconfirmed
         /// A write whose connection ended before the answer, or whose leader could not tell: the group's next one is
         /// asked what became of it.
         case lost
@@ -68,7 +68,7 @@ struct PendingOperation {
     var deadline = Instant.origin
     /// Rises with each operation that is submitted.
     var serial: UInt64 = 0
-    /// Of a numbered write, when it left last: the term of the leader that it was meant for, and the serial of a
+    /// For the last attempt of a numbered write: the term of the leader that it was meant for, and the serial of a
     /// write to the group that had been answered, 0 for none.
     var leaderTerm = Term.none
     var after: UInt32 = 0
@@ -91,7 +91,7 @@ struct PendingOperation {
     /// Has no place among its client's operations for a key. All its `lookMany` count as reads of one key.
     var isApart: Bool { code.isPlanned && code != .lookMany || isStale }
     /// The client has its answer, and the place waits for the node.
-    var isLeft: Bool { state == .abandoned || state == .told }
+    var isLeft: Bool { state == .abandoned || state == .unconfirmed }
     /// It may have taken effect, or may yet.
     var isUnderWay: Bool { state == .sent || state == .lost }
 }

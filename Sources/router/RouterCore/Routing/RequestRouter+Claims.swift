@@ -12,7 +12,7 @@ import ValueCore
 extension RequestRouter {
     /// What a claimed name is.
     enum Claimant: Equatable, Sendable {
-        /// That of a table, which may be about to appear.
+        /// The claim belongs to a table that exists or is being created.
         case table
         /// Free: the table was dropped.
         case gone
@@ -42,12 +42,12 @@ extension RequestRouter {
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
-    mutating func noteFormer(_ tables: [Table]) {
+    mutating func rememberFormerNames(_ tables: [Table]) {
         if !tables.isEmpty, formerNames.count > Self.goneTablesMax { formerNames = [:] }
         for table in tables { formerNames[table.id] = table.name }
     }
 
-    /// Of a table that has left the map lately.
+    /// Returns the name of a table that has recently left the map.
     func formerName(of table: TableID) -> Bytes? {
         formerNames[table].map { Bytes($0.utf8) }
     }

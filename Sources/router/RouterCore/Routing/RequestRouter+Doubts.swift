@@ -8,7 +8,7 @@ import ShardCore
 
 /// The outcome of an in-doubt write, as reported by the group's leader.
 struct WriteResolution: Sendable {
-    /// Those of the `WriteInquiry`.
+    /// The token and serial are those of the `WriteInquiry`.
     var token: UInt32
     var serial: UInt32
     /// `.unavailable`: the write did not and will not take effect. `.unknownOutcome`: undetermined.
@@ -34,7 +34,7 @@ extension RequestRouter {
     }
 
     /// The group has answered a write that took effect or whose condition did not hold.
-    mutating func noteAnswer(to index: UInt32) {
+    mutating func recordAnswer(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
             answered += Array(repeating: 0, count: group + 1 - answered.count)
@@ -45,7 +45,7 @@ extension RequestRouter {
     // MARK: Asking
 
     /// Looks for writes at leaders that were followed by others.
-    mutating func noteDoubts() {
+    mutating func findWritesInDoubt() {
         guard name != nil else { return }
         var groups: Set<GroupID> = []
         forEachUnderWay { _, operation in
@@ -71,7 +71,7 @@ extension RequestRouter {
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
         guard let name, doubtful.contains(leader.group), map.leader(of: leader.group) == leader,
-            let place = linkPlace(of: leader.node), links[Int(place)].isOpen
+            let link = linkIndex(of: leader.node), links[Int(link)].isOpen
         else { return }
         let twins = unansweredTwins()
         var writes: [WriteInquiry.Write] = []
@@ -81,7 +81,7 @@ extension RequestRouter {
             if operation.leaderTerm == leader.term {
                 // It still leads, and may yet read what was lost on the way to it.
                 if operation.state == .lost { hopeless.append(index) }
-            } else if operation.state == .lost || operation.link != place {
+            } else if operation.state == .lost || operation.link != link {
                 writes.append(
                     WriteInquiry.Write(
                         token: index, serial: UInt32(truncatingIfNeeded: operation.serial),
@@ -168,7 +168,7 @@ extension RequestRouter {
             var verdict = ResolvedReplies(write: .dropped)
             verdict.reads = reads.map { end($0) }
             failOvertaken(by: fate.token, into: &effects)
-            noteAnswer(to: fate.token)
+            recordAnswer(to: fate.token)
             verdict.write = end(fate.token)
             return verdict
         }
@@ -199,7 +199,7 @@ extension RequestRouter {
     /// Ends an operation with what the next leader says of it.
     private mutating func end(_ index: UInt32) -> ResponseVerdict {
         let operation = operations[Int(index)]
-        noteEnd(of: index)
+        recordEnd(of: index)
         if operation.state == .sent { abandon(index) } else { release(index) }
         return .deliver(operation.destination, operation.code, submitted: operation.submitted)
     }
@@ -228,7 +228,7 @@ private struct SameKeyRequests {
     var next = 0
     /// Unanswered, in front of `next`.
     var reads: [UInt32] = []
-    /// Between them is a write of which nobody can tell yet: nor what they have to see.
+    /// A write with an unknown outcome lies between them, so what they must return is unknown too.
     var isBlocked = false
 
     mutating func add(_ index: UInt32, _ operation: PendingOperation) {

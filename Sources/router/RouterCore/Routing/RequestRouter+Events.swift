@@ -19,13 +19,13 @@ extension RequestRouter {
         into effects: inout RouterEffects
     ) -> ResponseVerdict {
         stepTime = now
-        guard token < operations.count, let place = linkPlace(of: node) else { return .dropped }
+        guard token < operations.count, let link = linkIndex(of: node) else { return .dropped }
         let operation = operations[Int(token)]
-        guard operation.state == .sent || operation.isLeft, operation.link == place else {
+        guard operation.state == .sent || operation.isLeft, operation.link == link else {
             return .dropped
         }
         if operation.isLeft {
-            takeLate(token, error, holders)
+            receiveLate(token, error, holders)
             return .dropped
         }
         let destination = operation.destination
@@ -54,7 +54,7 @@ extension RequestRouter {
             }
             return .dropped
         }
-        if operation.isNumbered, error.settlesWrite, holders != .leader { noteAnswer(to: token) }
+        if operation.isNumbered, error.settlesWrite, holders != .leader { recordAnswer(to: token) }
         if hasHeld, error.map(Self.tellOfRecords.contains) ?? true {
             if hasOvertaken(token) {
                 // A leader that hands over refuses writes and still serves reads.
@@ -64,9 +64,9 @@ extension RequestRouter {
             }
             failOvertaken(by: token, into: &effects)
         }
-        noteEnd(of: token)
+        recordEnd(of: token)
         if error == nil { count(operation, holders) }
-        if error == nil, holders == .leader { tell(token) } else { release(token) }
+        if error == nil, holders == .leader { awaitConfirmation(token) } else { release(token) }
         if hasHeld {
             retryClient(
                 destination.client, now: now, isWorldChanged: false, into: &effects)
@@ -76,9 +76,9 @@ extension RequestRouter {
 
     /// Nil unless a client waits for the node's response to this token.
     func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
-        guard token < operations.count, let place = linkPlace(of: node) else { return nil }
+        guard token < operations.count, let link = linkIndex(of: node) else { return nil }
         let operation = operations[Int(token)]
-        return operation.state == .sent && operation.link == place ? operation.destination : nil
+        return operation.state == .sent && operation.link == link ? operation.destination : nil
     }
 
     /// Errors that may depend on what a record holds, or have changed it: they have a place in the order of its commands,
@@ -88,11 +88,11 @@ extension RequestRouter {
     ]
 
     /// An answer whose client has one already.
-    private mutating func takeLate(_ token: UInt32, _ error: ErrorCode?, _ holders: WriteAcks) {
+    private mutating func receiveLate(_ token: UInt32, _ error: ErrorCode?, _ holders: WriteAcks) {
         // It may be told and given up at once.
         guard error != nil || holders != .leader else { return }
-        if operations[Int(token)].state == .told {
-            if error == nil { noteAnswer(to: token) } else { counters.writesUnconfirmed += 1 }
+        if operations[Int(token)].state == .unconfirmed {
+            if error == nil { recordAnswer(to: token) } else { counters.writesUnconfirmed += 1 }
         } else {
             counters.lateResponses += 1
             links[Int(operations[Int(token)].link)].isSilent = false
@@ -113,7 +113,7 @@ extension RequestRouter {
     mutating func failForAll(
         _ index: UInt32, isAnswered: Bool, into effects: inout RouterEffects
     ) {
-        if operations[Int(index)].isNumbered { noteAnswer(to: index) }
+        if operations[Int(index)].isNumbered { recordAnswer(to: index) }
         fail(
             index,
             DatabaseError(
@@ -163,7 +163,7 @@ extension RequestRouter {
             if link != PendingOperation.none, link != operations[Int(index)].link { retryAt = now }
         }
         hold(index, reason, retryAt: retryAt, now: now)
-        // A hint of "nobody" says less than the map: the controller's word is awaited.
+        // A hint without a leader says less than the map, so wait for the controller.
         if reason == .notLeader, let hint, hint.node != .none {
             observe(
                 GroupLeader(group: group, term: hint.term, node: hint.node), now: now,
@@ -189,12 +189,12 @@ extension RequestRouter {
         // A whole map, and the last of several pieces, remove tables that they do not name.
         if update.isLast, update.isFull || update.piece > 0 { before = Array(map.tables.elements) }
         let isTaken = map.apply(update)
-        noteFormer(before.filter { map.tables[$0.id] == nil })
+        rememberFormerNames(before.filter { map.tables[$0.id] == nil })
         followNames(of: before.filter { map.tables[$0.id]?.name ?? $0.name != $0.name })
         routeVersion += 1
         for node in map.nodes.elements { addLink(node.id) }
         findNearNodes()
-        noteDoubts()
+        findWritesInDoubt()
         resendReads(now: now)
         retryHeld(now: now, isWorldChanged: true, into: &effects)
         return isTaken
@@ -230,7 +230,7 @@ extension RequestRouter {
         stepTime = now
         guard map.observeLeader(leader) else { return }
         routeVersion += 1
-        noteDoubts()
+        findWritesInDoubt()
         resendReads(now: now)
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
@@ -319,20 +319,20 @@ extension RequestRouter {
     ) {
         stepTime = now
         addLink(node)
-        links[Int(linkPlace(of: node)!)].isOpen = true
-        links[Int(linkPlace(of: node)!)].isSilent = false
+        links[Int(linkIndex(of: node)!)].isOpen = true
+        links[Int(linkIndex(of: node)!)].isSilent = false
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
-    /// The connection to a node ended. Reads, and writes that had not left, are tried elsewhere. What became of
-    /// a write that had left the group's next leader tells, or nobody when it has no number; unless the node said
-    /// that it carries out nothing more (`hasFinished`): then it is tried elsewhere too.
+    /// The connection to a node ended. Reads, and writes that had not left, are tried elsewhere. The group's next
+    /// leader reports the outcome of a write that had left, which stays unknown if the write has no number. If the node
+    /// has said that it executes nothing more (`hasFinished`), such a write is tried elsewhere too.
     mutating func nodeDidClose(
         _ node: NodeID, hasFinished: Bool = false, now: Instant, into effects: inout RouterEffects
     ) {
         stepTime = now
-        guard let place = linkPlace(of: node), links[Int(place)].isOpen else { return }
-        links[Int(place)].isOpen = false
+        guard let link = linkIndex(of: node), links[Int(link)].isOpen else { return }
+        links[Int(link)].isOpen = false
         routeVersion += 1
         effects.unreachable.append(node)
         let name = nodeName(node)
@@ -341,7 +341,7 @@ extension RequestRouter {
         while index != PendingOperation.none {
             let next = operations[Int(index)].newer
             let operation = operations[Int(index)]
-            if operation.state == .sent, operation.link == place {
+            if operation.state == .sent, operation.link == link {
                 if hasFinished || !operation.isWrite || batches[Int(operation.batch)].isOpen {
                     hold(index, .connectionLost, retryAt: now, now: now)
                 } else if operation.isNumbered {
@@ -358,28 +358,28 @@ extension RequestRouter {
             index = next
         }
         for index in operations.indices
-        where operations[index].isLeft && operations[index].link == place {
-            if operations[index].state == .told { counters.writesUnconfirmed += 1 }
+        where operations[index].isLeft && operations[index].link == link {
+            if operations[index].state == .unconfirmed { counters.writesUnconfirmed += 1 }
             release(UInt32(index))
         }
-        dropUnsent(of: place)
+        dropUnsent(of: link)
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
     /// Whether the connection to a node is open.
     public func isOpen(_ node: NodeID) -> Bool {
-        linkPlace(of: node).map { links[Int($0)].isOpen } ?? false
+        linkIndex(of: node).map { links[Int($0)].isOpen } ?? false
     }
 
-    private mutating func dropUnsent(of place: UInt32) {
+    private mutating func dropUnsent(of link: UInt32) {
         var dropped: [UInt32] = []
-        if links[Int(place)].current != PendingOperation.none {
-            dropped.append(links[Int(place)].current)
-            links[Int(place)].current = PendingOperation.none
-            links[Int(place)].currentCount = 0
+        if links[Int(link)].current != PendingOperation.none {
+            dropped.append(links[Int(link)].current)
+            links[Int(link)].current = PendingOperation.none
+            links[Int(link)].currentCount = 0
         }
         readyBatches.removeAll { ready in
-            guard ready.link == place else { return false }
+            guard ready.link == link else { return false }
             dropped.append(ready.batch)
             return true
         }

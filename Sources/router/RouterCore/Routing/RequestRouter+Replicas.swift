@@ -5,15 +5,15 @@
 import KVBase
 import ShardCore
 
-/// A read that a replica has, and until when that one is waited for.
+/// A stale read that was sent to a replica, and how long the router waits for that replica.
 struct ReplicaRead {
     var index: UInt32
-    /// Its place may be another's by then.
+    /// Another operation may have the index by then.
     var serial: UInt64
     /// It may be with another replica by then.
     var attempts: UInt8
     var until: Instant
-    /// So many times as long it is waited for behind that.
+    /// How many more times the wait may be extended by the same duration.
     var extensions: Int
 }
 
@@ -25,8 +25,8 @@ extension RequestRouter {
     }
 
     mutating func findNearNodes() {
-        for place in links.indices {
-            links[place].isNear = !zone.isEmpty && map.nodes[links[place].node]?.zone == zone
+        for link in links.indices {
+            links[link].isNear = !zone.isEmpty && map.nodes[links[link].node]?.zone == zone
         }
     }
 
@@ -45,18 +45,18 @@ extension RequestRouter {
         let start = Int((serial &+ UInt64(attempt)) % UInt64(placements.count))
         for offset in placements.indices {
             let node = placements[(start + offset) % placements.count].node
-            guard let place = linkPlace(of: node), links[Int(place)].isOpen else { continue }
+            guard let link = linkIndex(of: node), links[Int(link)].isOpen else { continue }
             let isPreferred =
-                attempt == 0 ? links[Int(place)].isNear : place == leader
+                attempt == 0 ? links[Int(link)].isNear : link == leader
             let rank =
-                (place == former ? 4 : 0) + (links[Int(place)].isSilent ? 2 : 0)
+                (link == former ? 4 : 0) + (links[Int(link)].isSilent ? 2 : 0)
                 + (isPreferred ? 0 : 1)
-            if rank < bestRank { (best, bestRank) = (place, rank) }
+            if rank < bestRank { (best, bestRank) = (link, rank) }
         }
         return best
     }
 
-    /// The operation is on its way to a replica, which may be frozen: nobody would follow it as a leader is followed.
+    /// The operation was sent to a replica that may be frozen. Unlike a leader, it would not be replaced.
     /// Where all are slow they are not given the same work again and again.
     mutating func watch(_ index: UInt32, now: Instant) {
         let operation = operations[Int(index)]

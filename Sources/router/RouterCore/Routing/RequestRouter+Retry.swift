@@ -197,7 +197,7 @@ extension RequestRouter {
         }
         leaveBatch(operations[Int(index)].batch)
         let batch = openBatch(of: link)
-        place(index, on: link, batch: batch)
+        assign(index, on: link, batch: batch)
         batches[Int(batch)].writer.write(index)
         own.withUnsafeBytes { bytes in
             if let location {
@@ -225,7 +225,7 @@ extension RequestRouter {
     ) {
         if error.code == .unknownOutcome { failOvertaken(by: index, into: &effects) }
         counters.failed += 1
-        noteEnd(of: index)
+        recordEnd(of: index)
         effects.failures.append(
             RouterEffects.Failure(destination: operations[Int(index)].destination, error: error))
         if operations[Int(index)].state == .sent, !isAnswered {

@@ -37,9 +37,9 @@ extension RequestRouter {
     }
 
     /// The client has its answer, but the node has more to say.
-    mutating func tell(_ index: UInt32) {
+    mutating func awaitConfirmation(_ index: UInt32) {
         unlink(index)
-        operations[Int(index)].state = .told
+        operations[Int(index)].state = .unconfirmed
     }
 
     mutating func leaveLink(_ index: UInt32) {
@@ -180,7 +180,7 @@ extension RequestRouter {
     }
 
     /// Notes that the operation's bytes come next in `batch`, behind its token.
-    mutating func place(_ index: UInt32, on link: UInt32, batch: UInt32) {
+    mutating func assign(_ index: UInt32, on link: UInt32, batch: UInt32) {
         operations[Int(index)].state = .sent
         operations[Int(index)].link = link
         operations[Int(index)].batch = batch
@@ -273,25 +273,25 @@ extension RequestRouter {
     /// How people call a node.
     func nodeName(_ node: NodeID) -> String { map.nodes[node]?.name ?? "node \(node)" }
 
-    func linkPlace(of node: NodeID) -> UInt32? {
+    func linkIndex(of node: NodeID) -> UInt32? {
         let position = linkPosition(of: node)
-        guard position < linkPlaces.count, linkPlaces[position].node == node else { return nil }
-        return linkPlaces[position].place
+        guard position < linkIndexes.count, linkIndexes[position].node == node else { return nil }
+        return linkIndexes[position].index
     }
 
     mutating func addLink(_ node: NodeID) {
         let position = linkPosition(of: node)
-        guard position == linkPlaces.count || linkPlaces[position].node != node else { return }
-        linkPlaces.insert((node, UInt32(links.count)), at: position)
+        guard position == linkIndexes.count || linkIndexes[position].node != node else { return }
+        linkIndexes.insert((node, UInt32(links.count)), at: position)
         links.append(NodeLink(node: node))
     }
 
     private func linkPosition(of node: NodeID) -> Int {
         var low = 0
-        var high = linkPlaces.count
+        var high = linkIndexes.count
         while low < high {
             let middle = (low + high) / 2
-            if linkPlaces[middle].node < node { low = middle + 1 } else { high = middle }
+            if linkIndexes[middle].node < node { low = middle + 1 } else { high = middle }
         }
         return low
     }
@@ -300,9 +300,9 @@ extension RequestRouter {
     func openLink(to group: GroupID) -> UInt32 { openLink(to: map.leader(of: group)) }
 
     func openLink(to leader: GroupLeader?) -> UInt32 {
-        guard let leader, let place = linkPlace(of: leader.node),
-            links[Int(place)].isOpen
+        guard let leader, let link = linkIndex(of: leader.node),
+            links[Int(link)].isOpen
         else { return PendingOperation.none }
-        return place
+        return link
     }
 }

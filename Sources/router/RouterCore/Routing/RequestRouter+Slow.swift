@@ -16,15 +16,15 @@ struct SlowOperation: Hashable, Sendable {
 
     var table: TableID
     var group: GroupID
-    /// As clients know it; the beginning of a long one. Empty for lists and transactions.
+    /// The client's key, truncated if it is long. Empty for lists and transactions.
     var key: Bytes
     /// In order.
     var stays: [Stay]
 }
 
-/// Of one that was not answered at its first attempt.
+/// The attempts of an operation that was not answered at the first one.
 struct OperationTrail: Sendable {
-    /// An operation that nobody takes is tried again and again.
+    /// The history is bounded, since an operation that no node accepts is retried many times.
     static let staysMax = 16
 
     var stays: [SlowOperation.Stay] = []
@@ -34,12 +34,12 @@ struct OperationTrail: Sendable {
 extension RequestRouter {
     static let keyBytesMax = 64
 
-    /// Of the slow operations that have ended since `forgetSlow`, the last of that slot.
+    /// Returns the slot's last slow operation that has ended since `forgetSlow`.
     func slowOperation(of destination: Destination) -> SlowOperation? {
         slow[SlotKey(destination)]
     }
 
-    /// At the end of each turn: whoever wanted to know has asked.
+    /// Call at the end of each turn, when the slow log has its entries.
     mutating func forgetSlow() { if !slow.isEmpty { slow.removeAll() } }
 
     struct SlotKey: Hashable {
@@ -65,7 +65,7 @@ extension RequestRouter {
     }
 
     /// Notes the way of an operation that ends now, if it is slow. It has its bytes still.
-    mutating func noteEnd(of index: UInt32) {
+    mutating func recordEnd(of index: UInt32) {
         guard tuning.slowAfter > .zero, operations[Int(index)].code != .wait,
             stepTime - operations[Int(index)].submitted > tuning.slowAfter
         else { return }

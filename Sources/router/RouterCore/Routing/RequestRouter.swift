@@ -38,7 +38,7 @@ enum ResponseVerdict: Equatable, Sendable {
     case deliver(Destination, OperationCode, submitted: Instant)
     /// The operation is tried again.
     case held
-    /// Nobody waits for it.
+    /// No client waits for it.
     case dropped
 }
 
@@ -76,7 +76,7 @@ public struct RequestRouter {
     /// In the order of their times; those that were answered meanwhile too.
     var replicaReads: [ReplicaRead] = []
     /// Node ids in order, each with its place in `links`.
-    var linkPlaces: [(node: NodeID, place: UInt32)] = []
+    var linkIndexes: [(node: NodeID, index: UInt32)] = []
     var batches: [RequestBatch] = []
     var freeBatches: [UInt32] = []
     /// Batches to hand out at the next flush, in order of filling.
@@ -90,11 +90,11 @@ public struct RequestRouter {
     /// Tables that claim names and that a controller is asked about; and those that it did not know.
     var askedTables: Set<TableID> = []
     var goneTables: Set<TableID> = []
-    /// Of tables that have left the map. For look-up only.
+    /// The names of tables that have left the map. For look-up only.
     var formerNames: [TableID: String] = [:]
     /// The time of the step under way.
     var stepTime = Instant.origin
-    /// Of operations that were not answered at their first attempt, by their serial. For look-up only.
+    /// The attempts of operations that were retried, by their serial. For look-up only.
     var trails: [UInt64: OperationTrail] = [:]
     var slow: [SlotKey: SlowOperation] = [:]
     /// Rises whenever an operation may be routed to another node than one before it.
@@ -221,7 +221,7 @@ public struct RequestRouter {
         if link != PendingOperation.none, isStale || clients[client].routeVersion == routeVersion {
             if isStale { watch(index, now: now) }
             let batch = openBatch(of: link)
-            place(index, on: link, batch: batch)
+            assign(index, on: link, batch: batch)
             batches[Int(batch)].writer.write(index)
             batches[Int(batch)].writer.writeOperation(
                 group: route.location.group, shard: route.location.shard,
@@ -268,12 +268,12 @@ public struct RequestRouter {
     ) {
         for ready in readyBatches { handOut(ready, send) }
         readyBatches.removeAll(keepingCapacity: true)
-        for place in links.indices where links[place].current != PendingOperation.none {
+        for link in links.indices where links[link].current != PendingOperation.none {
             let ready = (
-                link: UInt32(place), batch: links[place].current, count: links[place].currentCount
+                link: UInt32(link), batch: links[link].current, count: links[link].currentCount
             )
-            links[place].current = PendingOperation.none
-            links[place].currentCount = 0
+            links[link].current = PendingOperation.none
+            links[link].currentCount = 0
             handOut(ready, send)
         }
     }

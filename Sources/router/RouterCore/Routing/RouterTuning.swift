@@ -76,7 +76,7 @@ public struct RouterCounters: Sendable {
     public internal(set) var staleReads: UInt64 = 0
     public internal(set) var writesByLeader: UInt64 = 0
     public internal(set) var writesByAll: UInt64 = 0
-    /// Of those that the leader alone had: no majority was heard of, so they may be lost.
+    /// Writes that only the leader had and no majority is known to have, which may be lost.
     public internal(set) var writesUnconfirmed: UInt64 = 0
     private var byReason: [UInt64] = Array(repeating: 0, count: RetryReason.allCases.count)
 

@@ -7,9 +7,9 @@ import KVBase
 struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
-        var place: Bytes
+        var position: Bytes
 
-        var byteCount: Int { table.count + place.count }
+        var byteCount: Int { table.count + position.count }
     }
 
     private static let countMax = 65_536
@@ -29,9 +29,9 @@ struct CursorTable: Sendable {
         next = first
     }
 
-    /// A cursor, never zero, for a place among the keys of `table`.
-    mutating func remember(_ place: Bytes, of table: Bytes) -> UInt64 {
-        let entry = Entry(table: table, place: place)
+    /// A cursor, never zero, for a position among the keys of `table`.
+    mutating func remember(_ position: Bytes, of table: Bytes) -> UInt64 {
+        let entry = Entry(table: table, position: position)
         entries[next] = entry
         byteCount += entry.byteCount
         next += 1
@@ -43,8 +43,8 @@ struct CursorTable: Sendable {
     }
 
     /// Nil for a cursor that was forgotten or never given out for `table`.
-    func place(of cursor: UInt64, table: Bytes) -> Bytes? {
+    func position(of cursor: UInt64, table: Bytes) -> Bytes? {
         guard let entry = entries[cursor], entry.table == table else { return nil }
-        return entry.place
+        return entry.position
     }
 }

@@ -38,7 +38,7 @@ struct ListWalk: Sendable {
         /// To be given back with the page.
         var source: UInt32
         var table: TableID
-        /// Of the first part; the request names all of them.
+        /// The location of the first part. The request names all of them.
         var location: ShardLocation
         var page: ListRequest
         /// To be asked of the shard's owners instead, where they have no leader.
@@ -136,7 +136,7 @@ struct ListWalk: Sendable {
             ? receiveShard(page, map) : receiveSource(Int(source), page)
     }
 
-    /// That a page is asked of, until it is received.
+    /// Returns the shards from which a page was requested, until it is received.
     func shards(of source: UInt32) -> [ShardID] {
         partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
     }
@@ -161,10 +161,10 @@ struct ListWalk: Sendable {
 
     private mutating func receiveShard(_ page: ListPage, _ map: ClusterMap) -> [Request] {
         count += UInt64(page.count)
-        for (place, record) in page.records.enumerated() {
+        for (position, record) in page.records.enumerated() {
             take(record)
             if isFull {
-                hasMore = place + 1 < page.records.count || page.hasMore || hasShardsLeft
+                hasMore = position + 1 < page.records.count || page.hasMore || hasShardsLeft
                 return []
             }
         }
@@ -214,16 +214,16 @@ struct ListWalk: Sendable {
         }
     }
 
-    private mutating func receiveSource(_ place: Int, _ page: ListPage) -> [Request] {
+    private mutating func receiveSource(_ position: Int, _ page: ListPage) -> [Request] {
         count += query.isCountOnly ? UInt64(page.count) : 0
-        sources[place].buffer = page.records
-        sources[place].next = 0
-        sources[place].hasMore = page.hasMore
+        sources[position].buffer = page.records
+        sources[position].next = 0
+        sources[position].hasMore = page.hasMore
         if page.hasMore {
-            sources[place].cursor = page.lastKey
-            sources[place].isExclusive = !query.isRoutedCount || sources[place].range != nil
+            sources[position].cursor = page.lastKey
+            sources[position].isExclusive = !query.isRoutedCount || sources[position].range != nil
         }
-        if query.isCountOnly { return page.hasMore ? [ask(place)] : [] }
+        if query.isCountOnly { return page.hasMore ? [ask(position)] : [] }
         guard asked == 0 else { return [] }
         merge()
         return isFull ? [] : askSources()
@@ -233,13 +233,13 @@ struct ListWalk: Sendable {
     private mutating func merge() {
         while !isFull {
             var lowest: Int?
-            for place in sources.indices {
-                guard !sources[place].isEmpty else {
-                    if sources[place].hasMore { return }
+            for position in sources.indices {
+                guard !sources[position].isEmpty else {
+                    if sources[position].hasMore { return }
                     continue
                 }
-                if let best = lowest, compareBytes(head(best), head(place)) <= 0 { continue }
-                lowest = place
+                if let best = lowest, compareBytes(head(best), head(position)) <= 0 { continue }
+                lowest = position
             }
             guard let lowest else { return }
             let record = sources[lowest].buffer[sources[lowest].next]
@@ -252,21 +252,24 @@ struct ListWalk: Sendable {
         hasMore = sources.contains { !$0.isEmpty || $0.hasMore }
     }
 
-    private func head(_ place: Int) -> Bytes { sources[place].buffer[sources[place].next].key }
+    private func head(_ position: Int) -> Bytes {
+        sources[position].buffer[sources[position].next].key
+    }
 
     private mutating func askSources() -> [Request] {
         var requests: [Request] = []
-        for place in sources.indices where sources[place].isEmpty && sources[place].hasMore {
-            requests.append(ask(place))
+        for position in sources.indices where sources[position].isEmpty && sources[position].hasMore
+        {
+            requests.append(ask(position))
         }
         return requests
     }
 
-    private mutating func ask(_ place: Int) -> Request {
+    private mutating func ask(_ position: Int) -> Request {
         asked += 1
-        let source = sources[place]
+        let source = sources[position]
         return Request(
-            source: UInt32(place), table: table,
+            source: UInt32(position), table: table,
             location: ShardLocation(
                 shard: source.parts[0].shard, epoch: source.parts[0].epoch, group: source.group),
             page: page(source.parts, source.cursor, isExclusive: source.isExclusive),

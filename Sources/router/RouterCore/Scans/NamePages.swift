@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 extension ListedRecord {
-    /// Of a list without values over `_keys`: the table that claims the name.
+    /// In a list of `_keys` without values, this is the table that claims the name.
     fileprivate var claimant: TableID? {
         value.withUnsafeBytes { record in
             guard let flags = record.first else { return nil }
@@ -57,7 +57,7 @@ struct KeySearch: Sendable {
     private(set) var count = 0
     /// Empty when they are only counted.
     private(set) var names: [Bytes] = []
-    /// Of all names found.
+    /// The total size of the names found.
     private(set) var byteCount = 0
     /// The next page.
     private(set) var query: ListWalk.Query

@@ -1,6 +1,6 @@
 // Records at random, for RANDOMKEY and HRANDFIELD.
 //
-// Nobody knows how many records a table has without counting them. So they are taken from a stretch of it, which is all
+// A table's record count is unknown without a scan. So samples come from one stretch of it, which is all
 // of a small one.
 
 import KVBase
@@ -74,8 +74,8 @@ struct RecordSample: Sendable {
         }
         var pool = records
         let found = min(count, pool.count)
-        for place in 0..<found {
-            pool.swapAt(place, place + Int(generator.below(UInt64(pool.count - place))))
+        for position in 0..<found {
+            pool.swapAt(position, position + Int(generator.below(UInt64(pool.count - position))))
         }
         return Array(pool.prefix(found))
     }

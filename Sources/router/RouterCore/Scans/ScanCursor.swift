@@ -1,9 +1,9 @@
-// Cursors of HSCAN and SCAN: a place among keys in 52 bits.
+// Cursors of HSCAN and SCAN: a position among keys in 52 bits.
 
 import KVBase
 
-/// The way to a place among sorted keys, as a number that any router reads alike. A key may have a
-/// mebibyte, so bytes that all keys at a place have in common are not in the number: whoever reads it
+/// The way to a position among sorted keys, as a number that any router reads alike. A key may have a
+/// mebibyte, so bytes that all keys at a position have in common are not in the number: the reader
 /// takes them from a key that is there (`ScanPage`).
 ///
 /// The number is below 2^53, since some clients keep cursors as floating-point numbers, and at least
@@ -46,8 +46,8 @@ struct ScanCursor: Sendable {
         case .byte(let byte):
             while true {
                 let letters = Self.alphabets[alphabet]
-                if let place = letters.firstIndex(of: byte) {
-                    guard put(UInt64(place) + 1) else { return false }
+                if let position = letters.firstIndex(of: byte) {
+                    guard put(UInt64(position) + 1) else { return false }
                     alphabet = Self.alphabet(after: byte, in: alphabet)
                     return true
                 }

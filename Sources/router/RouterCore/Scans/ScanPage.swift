@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Finds the place that a cursor names, reads on from there and names the place where the page ends. Any
-/// router can go on there, but behind a page without such a place, whose end is remembered.
+/// Finds the position that a cursor names, reads on from there and names the position where the page ends. Any
+/// router can go on there, but behind a page without such a position, whose end is remembered.
 ///
 /// Every key that exists from the first page to the last is on one of them. A cursor leaves out bytes
 /// that all keys of a kind have in common; that is looked up while the scan goes on, so it holds for each
@@ -18,8 +18,8 @@ struct ScanPage: Sendable {
         case answer([ListedRecord], cursor: UInt64)
     }
 
-    /// The first key from a place on must be asked for.
-    private struct Unknown: Error { var place: Bytes }
+    /// The first key from a position on must be asked for.
+    private struct Unknown: Error { var position: Bytes }
 
     /// What a page may grow to while it looks for an end that a number can name; as many records, or ten times
     /// those that were asked for.
@@ -33,14 +33,14 @@ struct ScanPage: Sendable {
     private var firstKeys: [Bytes: Bytes?] = [:]
     private var asked: Bytes?
     /// Where the page begins, once that is known.
-    private var place: Bytes?
+    private var position: Bytes?
     private var records: [ListedRecord] = []
     private var byteCount = 0
     private var hasMore = true
     /// Where reading continues, if hidden keys follow the last record.
     private var continuation: (key: Bytes, isExclusive: Bool)?
     private var hiddenCount = 0
-    /// The record that has least in common with the one before it: the place there is the shortest.
+    /// The record that has least in common with the one before it: the position there is the shortest.
     private var narrowest = (end: 0, common: Int.max)
 
     /// Nil for a number that is no cursor. A page has `count` records, or more when it cannot end there. `start`: where
@@ -48,10 +48,10 @@ struct ScanPage: Sendable {
     init?(
         table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable
     ) {
-        let place = cursors.place(of: cursor, table: table)
-        let isWithoutSteps = cursor == 0 || place != nil
+        let position = cursors.position(of: cursor, table: table)
+        let isWithoutSteps = cursor == 0 || position != nil
         guard let steps = isWithoutSteps ? [] : ScanCursor.steps(of: cursor) else { return nil }
-        self.place = cursor == 0 ? start : place
+        self.position = cursor == 0 ? start : position
         self.table = table
         self.count = count
         self.steps = steps
@@ -62,9 +62,9 @@ struct ScanPage: Sendable {
         do throws(Unknown) {
             return try advance(&cursors)
         } catch {
-            asked = error.place
+            asked = error.position
             var query = ListWalk.Query(table: table)
-            query.from = error.place
+            query.from = error.position
             query.limit = 1
             query.isKeyOnly = true
             return .ask(query)
@@ -112,7 +112,7 @@ struct ScanPage: Sendable {
     }
 
     private mutating func advance(_ cursors: inout CursorTable) throws(Unknown) -> Step {
-        if place == nil { place = try findPlace() }
+        if position == nil { position = try findPosition() }
         // The record behind the page tells where the next one begins.
         if records.isEmpty, hasMore { return read(count + 1) }
         if !hasMore, records.count <= count { return .answer(records, cursor: 0) }
@@ -134,7 +134,7 @@ struct ScanPage: Sendable {
 
     private func read(_ limit: Int) -> Step {
         var query = ListWalk.Query(table: table)
-        query.from = continuation?.key ?? records.last?.key ?? place!
+        query.from = continuation?.key ?? records.last?.key ?? position!
         query.isFromExclusive = continuation?.isExclusive ?? !records.isEmpty
         // Reads double in size along a run of hidden keys.
         query.limit = max(limit, min(hiddenCount, Limits.listPageMax))
@@ -144,20 +144,20 @@ struct ScanPage: Sendable {
 
     // MARK: Places
 
-    private func findPlace() throws(Unknown) -> Bytes {
-        var place: Bytes = []
+    private func findPosition() throws(Unknown) -> Bytes {
+        var position: Bytes = []
         for step in steps {
             switch step {
-            case .byte(let byte): place.append(byte)
+            case .byte(let byte): position.append(byte)
             case .shared(let count):
                 // Nothing is left there: all that is new begins further down.
-                guard let first = try firstKey(from: place), first.starts(with: place),
-                    first.count >= place.count + count
-                else { return place }
-                place = Bytes(first[..<(place.count + count)])
+                guard let first = try firstKey(from: position), first.starts(with: position),
+                    first.count >= position.count + count
+                else { return position }
+                position = Bytes(first[..<(position.count + count)])
             }
         }
-        return place
+        return position
     }
 
     /// The shortest place behind record `end - 1` and not behind the next one.
@@ -166,7 +166,7 @@ struct ScanPage: Sendable {
         return Bytes(right[...Self.common(left, right)])
     }
 
-    /// A number for the place `target`; nil when there is none.
+    /// A number for the position `target`; nil when there is none.
     private func cursor(to target: Bytes) throws(Unknown) -> UInt64? {
         // What the cursor before this page left out can be left out again, after one look.
         if !steps.isEmpty, let cursor = try cursor(of: target, like: steps) { return cursor }
@@ -232,11 +232,11 @@ struct ScanPage: Sendable {
         return low
     }
 
-    /// The step that begins behind `place` bytes.
-    private static func step(at place: Int, of steps: [ScanCursor.Step]) -> ScanCursor.Step? {
+    /// The step that begins behind `position` bytes.
+    private static func step(at position: Int, of steps: [ScanCursor.Step]) -> ScanCursor.Step? {
         var offset = 0
         for step in steps {
-            if offset == place { return step }
+            if offset == position { return step }
             switch step {
             case .byte: offset += 1
             case .shared(let count): offset += count
@@ -245,8 +245,8 @@ struct ScanPage: Sendable {
         return nil
     }
 
-    private func firstKey(from place: Bytes) throws(Unknown) -> Bytes? {
-        guard let key = firstKeys[place] else { throw Unknown(place: place) }
+    private func firstKey(from position: Bytes) throws(Unknown) -> Bytes? {
+        guard let key = firstKeys[position] else { throw Unknown(position: position) }
         return key
     }
 

@@ -15,46 +15,46 @@ struct ClientFilter: Equatable {
 
     /// Reads options and their values from argument `start` on.
     init(_ command: ParsedCommand, from start: Int) throws(DatabaseError) {
-        var place = start
-        while place < command.count {
-            guard place + 1 < command.count else { throw Self.syntaxError }
-            let value = place + 1
-            if command.argument(place, is: "ID") {
-                place += 1
-                while place < command.count, let id = command.integer(place), id > 0 {
+        var position = start
+        while position < command.count {
+            guard position + 1 < command.count else { throw Self.syntaxError }
+            let value = position + 1
+            if command.argument(position, is: "ID") {
+                position += 1
+                while position < command.count, let id = command.integer(position), id > 0 {
                     ids = (ids ?? []).union([UInt64(id)])
-                    place += 1
+                    position += 1
                 }
-                guard place > value else {
+                guard position > value else {
                     throw DatabaseError(.invalidRequest, "Invalid client ID")
                 }
                 continue
-            } else if command.argument(place, is: "TYPE") {
+            } else if command.argument(position, is: "TYPE") {
                 let type = command.text(value).lowercased()
                 guard ["normal", "master", "replica", "slave", "pubsub"].contains(type) else {
                     throw DatabaseError(
                         .invalidRequest, "Unknown client type '\(type.prefix(32))'")
                 }
                 self.type = type
-            } else if command.argument(place, is: "USER") {
+            } else if command.argument(position, is: "USER") {
                 user = command.text(value)
-            } else if command.argument(place, is: "ADDR") {
+            } else if command.argument(position, is: "ADDR") {
                 address = command.text(value)
-            } else if command.argument(place, is: "LADDR") {
+            } else if command.argument(position, is: "LADDR") {
                 localAddress = command.text(value)
-            } else if command.argument(place, is: "MAXAGE") {
+            } else if command.argument(position, is: "MAXAGE") {
                 guard let age = command.integer(value), age > 0 else {
                     throw DatabaseError(.invalidRequest, "maxage is not an integer or out of range")
                 }
                 ageMin = UInt64(age)
-            } else if command.argument(place, is: "SKIPME"),
+            } else if command.argument(position, is: "SKIPME"),
                 command.argument(value, is: "YES") || command.argument(value, is: "NO")
             {
                 skipsAsker = command.argument(value, is: "YES")
             } else {
                 throw Self.syntaxError
             }
-            place += 2
+            position += 2
         }
     }
 

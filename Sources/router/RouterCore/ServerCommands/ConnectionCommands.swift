@@ -140,7 +140,7 @@ struct ConnectionCommands {
             return authenticator.logIn(credentials.user, credentials.password, welcome)
         }
         guard connection.account != nil else {
-            if router.access.isUntold { return pipeline.refuseUnauthenticated() }
+            if router.access.isUninitialized { return pipeline.refuseUnauthenticated() }
             return pipeline.reply {
                 $0.error(
                     "NOAUTH",

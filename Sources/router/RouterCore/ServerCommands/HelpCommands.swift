@@ -64,7 +64,7 @@ extension CommandTable {
 }
 
 extension CommandSpec {
-    /// As people write it.
+    /// The command's usage line.
     fileprivate var usage: String {
         let name = name.uppercased().split(separator: "|").last!
         return form.isEmpty ? String(name) : "\(name) \(form)"

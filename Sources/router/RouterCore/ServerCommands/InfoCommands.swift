@@ -66,7 +66,7 @@ private struct InfoSection: Sendable {
     }
 }
 
-/// A number with so many digits behind the point.
+/// Formats a fixed-point number with `digits` decimal places.
 private func fixed(_ value: UInt64, digits: Int) -> String {
     var text = String(value)
     text = String(repeating: "0", count: max(0, digits + 1 - text.count)) + text
@@ -240,7 +240,7 @@ extension Router {
         }
     }
 
-    /// As the router's metrics have them.
+    /// Returns the same totals as the router's metrics.
     private func totals(of operation: OperationClass) -> CommandStatistics.Totals {
         let calls = CommandResult.allCases.reduce(0) { $0 + statistics[operation, $1] }
         let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]

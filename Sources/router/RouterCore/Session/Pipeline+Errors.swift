@@ -40,7 +40,7 @@ extension Pipeline {
 
     /// Rejects an unauthenticated client.
     func refuseUnauthenticated() {
-        guard !router.access.isUntold else { return reply(AccessPolicy.untold) }
+        guard !router.access.isUninitialized else { return reply(AccessPolicy.uninitialized) }
         router.statistics.count(connection.authentication.isBarred ? .plainText : .login)
         reply { writer in
             if connection.authentication.isBarred {

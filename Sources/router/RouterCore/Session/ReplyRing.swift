@@ -10,22 +10,22 @@ import ShardCore
 struct ReplyRing: Sendable {
     /// One command that waits for its reply.
     struct Slot: Sendable {
-        /// What the owner makes of it: which command it is.
+        /// The raw value of its `CommandID`.
         var kind: UInt16
         /// The command is one operation on a name, whatever its kind, and kept meanwhile (`InFlightHashCommands`).
         var isKept = false
         /// Operations of the command that are not answered.
         var remaining: UInt32
-        /// Sum over the answered ones, as the kind has it.
+        /// A count over the responses so far, or a `RecordDetail`, depending on the command.
         var tally: UInt32 = 0
         /// The CPU time that nodes have spent on its execution since `opened`.
         var executedMicros: UInt32 = 0
-        /// When the command was taken.
+        /// When the command began.
         var opened: Instant { didSet { executedMicros = 0 } }
-        /// That its last operation is on.
+        /// The table and shard of its last operation.
         fileprivate(set) var table = TableID.none
         fileprivate(set) var shard = ShardID.none
-        /// Of what nodes have answered.
+        /// The total size of the nodes' responses.
         fileprivate(set) var answeredBytes = 0
         /// About the bytes that it takes up, in its request or its reply.
         fileprivate var weight: Int
@@ -44,7 +44,7 @@ struct ReplyRing: Sendable {
     private(set) var count = 0
     /// Slots whose reply lies in the stash.
     private(set) var stashedCount = 0
-    /// Of all slots.
+    /// The total weight of all slots.
     private(set) var weight = 0
 
     var isEmpty: Bool { count == 0 }
@@ -55,7 +55,7 @@ struct ReplyRing: Sendable {
     {
         if count == slots.count { grow() }
         let serial = head &+ UInt32(count)
-        slots[place(serial)] = Slot(
+        slots[index(serial)] = Slot(
             kind: kind, remaining: UInt32(remaining), opened: now, weight: weight)
         count += 1
         self.weight += weight
@@ -64,35 +64,35 @@ struct ReplyRing: Sendable {
 
     /// Precondition for all that take a serial: the slot is in the ring.
     subscript(serial: UInt32) -> Slot {
-        get { slots[place(serial)] }
-        set { slots[place(serial)] = newValue }
+        get { slots[index(serial)] }
+        set { slots[index(serial)] = newValue }
     }
 
     /// Whether the slot is in the ring and waits for its reply.
     func isOpen(_ serial: UInt32) -> Bool {
-        serial &- head < UInt32(count) && !slots[place(serial)].isStashed
+        serial &- head < UInt32(count) && !slots[index(serial)].isStashed
     }
 
     /// Records the destination of an operation of the slot's command.
     mutating func recordDestination(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
-        let place = place(serial)
-        slots[place].table = table
-        slots[place].shard = shard
+        let index = index(serial)
+        slots[index].table = table
+        slots[index].shard = shard
     }
 
     /// Records the size of a node's response to an operation, and returns its table.
     mutating func recordResponse(_ byteCount: Int, in serial: UInt32) -> TableID {
-        let place = place(serial)
-        slots[place].answeredBytes += byteCount
-        return slots[place].table
+        let index = index(serial)
+        slots[index].answeredBytes += byteCount
+        return slots[index].table
     }
 
-    /// Has a slot wait for so many operations again.
+    /// Makes a slot wait for `remaining` new operations.
     mutating func reopen(_ serial: UInt32, remaining: Int) {
-        let place = place(serial)
-        slots[place].remaining = UInt32(remaining)
-        slots[place].tally = 0
-        slots[place].isKept = false
+        let index = index(serial)
+        slots[index].remaining = UInt32(remaining)
+        slots[index].tally = 0
+        slots[index].isKept = false
     }
 
     /// Whether the slot is the oldest, so that its reply can go straight out.
@@ -101,7 +101,7 @@ struct ReplyRing: Sendable {
     /// Drops the oldest slot, whose reply is out.
     mutating func popHead() {
         precondition(count > 0)
-        weight -= slots[place(head)].weight
+        weight -= slots[index(head)].weight
         head &+= 1
         count -= 1
     }
@@ -115,24 +115,24 @@ struct ReplyRing: Sendable {
     /// Notes that the reply of a younger slot lies in the stash.
     mutating func stash(_ serial: UInt32, _ range: Range<Int>) {
         precondition(serial != head)
-        let place = place(serial)
-        slots[place].isStashed = true
-        slots[place].stashStart = UInt32(range.lowerBound)
-        slots[place].stashEnd = UInt32(range.upperBound)
+        let index = index(serial)
+        slots[index].isStashed = true
+        slots[index].stashStart = UInt32(range.lowerBound)
+        slots[index].stashEnd = UInt32(range.upperBound)
         stashedCount += 1
     }
 
     /// Drops the oldest slot if its reply is stashed, and tells where.
     mutating func popStashedHead() -> Range<Int>? {
         guard count > 0 else { return nil }
-        let slot = slots[place(head)]
+        let slot = slots[index(head)]
         guard slot.isStashed else { return nil }
         popHead()
         stashedCount -= 1
         return Int(slot.stashStart)..<Int(slot.stashEnd)
     }
 
-    func place(_ serial: UInt32) -> Int {
+    func index(_ serial: UInt32) -> Int {
         precondition(Int(serial &- head) <= count)
         return Int(serial) & (slots.count - 1)
     }

@@ -9,7 +9,7 @@ public struct ClientMeter: Sendable {
     static let clientsMax = 16_384
     static let cellsMax = 4_096
     /// The busiest are told.
-    static let toldMax = 256
+    static let reportedMax = 256
 
     /// Stands for a client's name until the round ends.
     struct Ticket: Sendable {
@@ -36,7 +36,7 @@ public struct ClientMeter: Sendable {
     private var numbers: [String: UInt32] = [:]
     private var cells: [Cell] = []
     /// In `cells`, by client and shard. For look-up only.
-    private var places: [UInt64: Int] = [:]
+    private var cellIndexes: [UInt64: Int] = [:]
     /// The last cell that was found, since consecutive requests often share it. May be from an earlier round.
     private var recent = 0
 
@@ -59,10 +59,10 @@ public struct ClientMeter: Sendable {
         isWrite: Bool, bytes: Int, time: NodeTime? = nil, of shard: ShardID, by ticket: Ticket
     ) {
         guard let client = ticket.client else { return }
-        let place = place(client, shard)
-        if isWrite { cells[place].writes += 1 } else { cells[place].reads += 1 }
-        cells[place].bytes += UInt64(bytes)
-        cells[place].time += time ?? NodeTime(isWrite: isWrite, bytes: bytes)
+        let index = cellIndex(client, shard)
+        if isWrite { cells[index].writes += 1 } else { cells[index].reads += 1 }
+        cells[index].bytes += UInt64(bytes)
+        cells[index].time += time ?? NodeTime(isWrite: isWrite, bytes: bytes)
     }
 
     /// What an operation has returned, or has cost its node.
@@ -70,40 +70,42 @@ public struct ClientMeter: Sendable {
         bytes: Int = 0, time: NodeTime = NodeTime(), of shard: ShardID, by ticket: Ticket
     ) {
         guard let client = ticket.client else { return }
-        let place = place(client, shard)
-        cells[place].bytes += UInt64(bytes)
-        cells[place].time += time
+        let index = cellIndex(client, shard)
+        cells[index].bytes += UInt64(bytes)
+        cells[index].time += time
     }
 
-    private mutating func place(_ client: UInt32, _ shard: ShardID) -> Int {
+    private mutating func cellIndex(_ client: UInt32, _ shard: ShardID) -> Int {
         if recent < cells.count, cells[recent].client == client, cells[recent].shard == shard {
             return recent
         }
         let key = UInt64(client) << 32 | UInt64(shard.rawValue)
-        if let place = places[key] {
-            recent = place
-            return place
+        if let index = cellIndexes[key] {
+            recent = index
+            return index
         }
-        guard cells.count < Self.cellsMax || shard == .none else { return place(client, .none) }
-        places[key] = cells.count
+        guard cells.count < Self.cellsMax || shard == .none else { return cellIndex(client, .none) }
+        cellIndexes[key] = cells.count
         cells.append(Cell(client: client, shard: shard))
         return cells.count - 1
     }
 
     /// Ends the round: the clients that took up most, those first.
-    public mutating func take() -> [ClientHeat] {
+    public mutating func takeReport() -> [ClientHeat] {
         var times = [UInt64](repeating: 0, count: names.count)
-        var told = names.map { ClientHeat(name: $0, shards: []) }
+        var reported = names.map { ClientHeat(name: $0, shards: []) }
         for cell in cells {
             let heat = Heat(
                 reads: cell.reads, writes: cell.writes, bytes: cell.bytes,
                 time: cell.time.nominal / 1_000)
             times[Int(cell.client)] += heat.time
-            told[Int(cell.client)].shards.append(ShardHeat(shard: cell.shard, heat: heat))
+            reported[Int(cell.client)].shards.append(ShardHeat(shard: cell.shard, heat: heat))
         }
         round += 1
-        (names, numbers, cells, places) = ([], [:], [], [:])
-        return told.indices.sorted { (times[$1], $0) < (times[$0], $1) }.prefix(Self.toldMax)
-            .map { told[$0] }
+        (names, numbers, cells, cellIndexes) = ([], [:], [], [:])
+        return reported.indices.sorted { (times[$1], $0) < (times[$0], $1) }.prefix(
+            Self.reportedMax
+        )
+        .map { reported[$0] }
     }
 }

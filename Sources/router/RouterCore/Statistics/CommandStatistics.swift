@@ -33,7 +33,7 @@ struct CommandStatistics {
                 : Totals(calls: 1, time: time, failed: outcome == .failed ? 1 : 0))
     }
 
-    /// Of a command that clients can name, including the internal forms in which it runs.
+    /// The totals of a command that clients can name, including the internal forms in which it runs.
     subscript(id: CommandID) -> Totals {
         CommandTable.forms(of: id).reduce(into: Totals()) { $0.add(totals[Int($1.rawValue)]) }
     }

@@ -29,7 +29,7 @@ public enum CommandResult: Int, CaseIterable, Sendable {
     }
 }
 
-/// Why somebody was refused, or something that somebody wanted.
+/// Why a client or one of its commands was refused.
 public enum AccessRefusal: Int, CaseIterable, Sendable {
     /// The TLS handshake came to nothing.
     case handshake
@@ -38,7 +38,7 @@ public enum AccessRefusal: Int, CaseIterable, Sendable {
     /// Plain text, where only TLS is taken.
     case plainText
     case password
-    /// Nobody has said who it is.
+    /// The client has not authenticated.
     case login
     /// The user may not do that.
     case rights
@@ -52,12 +52,12 @@ public struct RouterStatistics: Sendable {
         repeating: 0, count: OperationClass.allCases.count * CommandResult.allCases.count)
     var acceptedClients: UInt64 = 0
     public var refusedClients: UInt64 = 0
-    /// Of clients whose connection is TLS.
+    /// The TLS handshakes that clients have completed.
     public var handshakes: UInt64 = 0
     public var certificateLogins: UInt64 = 0
     public var passwordLogins: UInt64 = 0
     private var refusals = [UInt64](repeating: 0, count: AccessRefusal.allCases.count)
-    /// Of clients and to them.
+    /// The traffic from and to clients.
     public var receivedBytes: UInt64 = 0
     public var sentBytes: UInt64 = 0
     public var mapUpdates: UInt64 = 0

@@ -26,7 +26,7 @@ public struct SlowLog {
         public var key: Bytes = []
         /// The SHA-1 digest of a script in hexadecimal, as in `kvctl load who`. Empty for other commands.
         public var script = ""
-        /// That nodes have answered.
+        /// The total size of the nodes' responses.
         public var bytes = 0
         public var address: String
         public var clientName: Bytes
@@ -38,7 +38,7 @@ public struct SlowLog {
         /// The CPU time of its scripts, collection commands and scan pages on nodes, at most `took`. Plain reads and
         /// writes take microseconds, which count as zero. Nil if the nodes do not measure it.
         public var executed: Nanoseconds?
-        /// Who answered; empty likewise.
+        /// The node that responded; empty likewise.
         public var node = ""
         /// Where the last operation was, in order; empty when that alone was not slow.
         public var stays: [Stay] = []

@@ -41,7 +41,7 @@ struct DividedBlock: Sendable {
 
     private let plan: TransactionPlan
     private let valueBytesMax: Int
-    /// As the client named the tables. For look-up only.
+    /// The table names that the client used. For look-up only.
     private var names: [TableID: Bytes] = [:]
     /// By number; nil once a part has ended.
     private var parts: [Part?] = []
@@ -65,7 +65,7 @@ struct DividedBlock: Sendable {
     }
 
     var isFinished: Bool { unansweredCount == 0 }
-    /// Of the results so far.
+    /// The size of the results so far.
     var bufferedBytes: Int { payloads.count }
 
     /// Nil unless the part is pending.
@@ -108,17 +108,17 @@ struct DividedBlock: Sendable {
 
     private mutating func divide(_ routed: [(step: Int, route: ClusterMap.Route)]) -> [Request] {
         var added: [(part: Part, operations: ByteWriter)] = []
-        var places: [GroupID: Int] = [:]
+        var partIndexes: [GroupID: Int] = [:]
         for (step, route) in routed {
-            let place = places[route.location.group] ?? added.count
-            if place == added.count {
-                places[route.location.group] = place
+            let partIndex = partIndexes[route.location.group] ?? added.count
+            if partIndex == added.count {
+                partIndexes[route.location.group] = partIndex
                 added.append((Part(route: route), ByteWriter()))
             }
             // One log entry has the whole part.
-            if route.acks == .all { added[place].part.route.acks = .all }
-            added[place].part.steps.append(step)
-            plan.write(plan.steps[step], at: route.location, into: &added[place].operations)
+            if route.acks == .all { added[partIndex].part.route.acks = .all }
+            added[partIndex].part.steps.append(step)
+            plan.write(plan.steps[step], at: route.location, into: &added[partIndex].operations)
         }
         return added.map { part, operations in
             var value = ByteWriter(reserving: 8 + operations.count)

@@ -19,16 +19,16 @@ struct FailedWatches {
     /// Call for each command before any check. `isQueued`: it follows MULTI.
     mutating func observe(_ command: ParsedCommand, isQueued: Bool) {
         if command.argument(0, is: "WATCH") {
-            for place in command.names where !isQueued && !hasOverflowed {
-                let key = stableHash(command[place])
+            for position in command.names where !isQueued && !hasOverflowed {
+                let key = stableHash(command[position])
                 isUsed[key] = isUsed[key] ?? false
                 hasOverflowed = isUsed.count > 2 * Limits.atomicOperationsMax
             }
         } else if !isUsed.isEmpty, let spec = CommandTable.find(command)?.spec,
             spec.accepts(command.count)
         {
-            for place in spec.keyPositions(of: command) {
-                isUsed[stableHash(command[place])]? = true
+            for position in spec.keyPositions(of: command) {
+                isUsed[stableHash(command[position])]? = true
             }
         }
     }

@@ -18,7 +18,7 @@ struct LinkReporter: Sendable {
     }
 
     private var links: [TransactionLink] = []
-    /// Of `links`. For look-up only.
+    /// The keys of `links`. For look-up only.
     private var keys: Set<Key> = []
     private var refusalCount = 0
     private var nextReportAt = Instant.origin

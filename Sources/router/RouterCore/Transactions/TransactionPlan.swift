@@ -51,13 +51,13 @@ struct TransactionPlan: Sendable {
     /// Where it is to be sent: that of the first record. Nil when there is nothing to do.
     private(set) var route: ClusterMap.Route?
     private var first = Place(table: .none, key: [], shard: .none)
-    /// Of the first record that differs from `first`. Nil while the plan names a single key.
+    /// The shard of the first record that differs from `first`. Nil while the plan names a single key.
     private(set) var secondShard: ShardID?
     private var hasQuorumTable = false
     private var watched: [Watched] = []
     private var watchedKeys: Bytes = []
     private var operations = ByteWriter()
-    /// Of the updates of each name.
+    /// The size of the updates to each key.
     private var updateBytes: [Bytes: Int] = [:]
 
     /// Nothing is to be done unless the record still has that sequencer; `.zero`: unless there is none.
@@ -128,7 +128,7 @@ struct TransactionPlan: Sendable {
         return true
     }
 
-    /// Of the watched records, then of the operations.
+    /// Visits the routes of the watched records, and then those of the operations.
     func forEachRoute(_ body: (ClusterMap.Route) -> Void) {
         for record in watched { body(record.route) }
         for step in steps { body(step.route) }
@@ -149,7 +149,7 @@ struct TransactionPlan: Sendable {
         }
     }
 
-    /// With the counts of both lists; a watched record has 28 bytes beside its key.
+    /// Includes the counts of both lists. A watched record has 28 bytes beside its key.
     private var byteCount: Int { 8 + 28 * watched.count + watchedKeys.count + operations.count }
 
     private mutating func checkSize() {

@@ -32,7 +32,7 @@ final class PasswordChecks {
     private static let threadsMax = 4
 
     private let loop: EventLoop
-    /// Of this process: what it remembers says nothing to anybody else.
+    /// The key is private to this process, so cached results are useless outside it.
     private let key = SecureRandom.bytes(32)
     private var gate = LoginGate()
     /// Waiting for a thread, in the order of their coming.
@@ -52,7 +52,7 @@ final class PasswordChecks {
         }
     }
 
-    /// Ends the threads. What is under way is finished, and nobody hears of it.
+    /// Ends the threads. Running checks finish, and their results are dropped.
     func close() {
         for thread in threads { thread.close() }
         (threads, idle, questions) = ([], [], [])
@@ -117,23 +117,23 @@ final class PasswordChecks {
     }
 
     private func startNext() {
-        while let place = questions.firstIndex(where: { !busy.contains($0.source) }) {
-            let question = questions[place]
+        while let position = questions.firstIndex(where: { !busy.contains($0.source) }) {
+            let question = questions[position]
             guard case .verifiers(let verifiers) = question.secret,
                 gate.isAwaited(question.attempt)
             else {
                 _ = gate.removeAskers(of: question.attempt)
-                questions.remove(at: place)
+                questions.remove(at: position)
                 continue
             }
             let known = gate.knownMatch(of: question.attempt)
             if known != nil || gate.isKnownWrong(question.attempt) {
-                questions.remove(at: place)
+                questions.remove(at: position)
                 finish(question, match: known)
                 continue
             }
-            guard let thread = takeThread() else { return }
-            questions.remove(at: place)
+            guard let thread = acquireThread() else { return }
+            questions.remove(at: position)
             busy.insert(question.source)
             let results = results!
             thread.submit {
@@ -147,7 +147,7 @@ final class PasswordChecks {
     }
 
     /// Nil while all are at work, or when there can be none.
-    private func takeThread() -> WorkerThread? {
+    private func acquireThread() -> WorkerThread? {
         if let thread = idle.popLast() { return thread }
         guard threads.count < Self.threadsMax else { return nil }
         guard let thread = try? WorkerThread(name: "password-\(threads.count + 1)") else {

@@ -7,13 +7,13 @@ import Metrics
 import RouterCore
 
 struct ResponseHistory: Sendable {
-    /// Of `troubles`, in milliseconds.
+    /// The interval that one entry of `troubles` covers, in milliseconds.
     static let step: UInt64 = 300_000
     static let stepsMax: UInt64 = 288
 
     struct Counts: Equatable, Sendable {
         var commands: UInt64 = 0
-        /// That failed, but not by what their client asked for.
+        /// Commands that failed through no fault of their client.
         var errors: UInt64 = 0
         var slow: UInt64 = 0
         /// By the buckets of a `DurationHistogram`.
@@ -40,14 +40,14 @@ struct ResponseHistory: Sendable {
     private var older = Counts()
     /// The steps of the last day that had any, in order.
     private(set) var troubles: [Trouble] = []
-    /// That these are of.
+    /// The time that `troubles` covers.
     private(set) var troublesSpan = Nanoseconds.zero
 
     /// In this span and the last.
     var recent: Counts { sum - older }
 
     /// `counts`: since the start, which is `uptime` ago. `clock`: in milliseconds since 1970.
-    mutating func take(_ counts: Counts, uptime: Nanoseconds, clock: UInt64) {
+    mutating func record(_ counts: Counts, uptime: Nanoseconds, clock: UInt64) {
         let (added, at) = (counts - sum, clock / Self.step * Self.step)
         sum = counts
         troublesSpan = min(uptime, .milliseconds(Self.step * Self.stepsMax))

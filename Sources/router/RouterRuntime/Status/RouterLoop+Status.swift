@@ -75,10 +75,10 @@ extension RouterLoop {
 
     /// Takes what clients have used lately into the books, and to the history of load.
     func publishUsage() {
-        controllers.tell(router.meter.take())
+        controllers.send(router.meter.takeReport())
         router.reportUsage()
         router.reportLatencies()
-        usage.answers.take(
+        usage.answers.record(
             ResponseHistory.Counts(router.statistics, options.requestDurations),
             uptime: router.now - router.startTime,
             clock: EventLoop.wallClockNanoseconds() / 1_000_000)

@@ -27,7 +27,7 @@ extension RouterStatus {
         }
     }
 
-    /// With the time by this machine's clock, by which the other times on the page are.
+    /// Adds this machine's current time, which the other times on the page are relative to.
     private static func dated(_ fields: String) -> AdminResponse {
         .json("{\(fields),\"now\":\(EventLoop.wallClockNanoseconds() / 1_000_000)}\n")
     }
@@ -72,8 +72,9 @@ extension UsageReport {
 extension ResponseHistory {
     fileprivate var json: String {
         let recent = recent
-        let durations = recent.durations.enumerated().map { place, count in
-            let above = place == 0 ? 0 : DurationHistogram.Scale.requests.bound(place - 1).count
+        let durations = recent.durations.enumerated().map { position, count in
+            let above =
+                position == 0 ? 0 : DurationHistogram.Scale.requests.bound(position - 1).count
             return "{\"above_us\":\(above / 1_000),\"count\":\(count)}"
         }
         let troubles = troubles.map {

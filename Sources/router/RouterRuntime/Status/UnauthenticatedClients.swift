@@ -15,7 +15,7 @@ struct UnauthenticatedClients {
     /// In milliseconds since 1970.
     private var lastSeen: [Client: UInt64] = [:]
 
-    mutating func note(_ host: String, _ user: String, at time: UInt64) {
+    mutating func record(_ host: String, _ user: String, at time: UInt64) {
         let client = Client(host: host, user: user)
         if lastSeen[client] == nil, lastSeen.count >= Self.clientsMax {
             forget(before: time)

@@ -9,7 +9,7 @@ struct UsageTracker {
     /// Series of metrics.
     private static let seriesMax = 32
 
-    /// That are told of a client.
+    /// The most tables that a report lists for one client.
     private static let tablesOfClientMax = 16
 
     private var tables = UsageTotals<TableID>()
@@ -17,8 +17,8 @@ struct UsageTracker {
     private var users = UsageTotals<String>(countMax: 1_000)
     private var uses = UsageTotals<UsageKey>(countMax: UsageKey.countMax)
     private var span: UsageSpan
-    /// Of the lines of the last report: a table that is dropped keeps its name for as long as it has a line.
-    private var toldNames: [TableID: String] = [:]
+    /// The table names in the last report, so that a dropped table keeps its name as long as it has a line.
+    private var reportedNames: [TableID: String] = [:]
     var answers = ResponseHistory()
 
     init(now: Instant) { span = UsageSpan(now: now) }
@@ -49,8 +49,8 @@ struct UsageTracker {
             lines.map { ($0.key, name($0.key) ?? former[$0.key] ?? "table \($0.key)", $0.usage) }
         }
         let tables = tables.busiest(Self.linesMax)
-        let lines = named(tables.lines, former: toldNames)
-        toldNames = Dictionary(uniqueKeysWithValues: lines.map { ($0.id, $0.name) })
+        let lines = named(tables.lines, former: reportedNames)
+        reportedNames = Dictionary(uniqueKeysWithValues: lines.map { ($0.id, $0.name) })
         var used: [ClientKey: [String]] = [:]
         for use in uses.busiest(UsageKey.countMax).lines.map(\.key)
         where used[use.client]?.count ?? 0 < Self.tablesOfClientMax {
@@ -66,7 +66,7 @@ struct UsageTracker {
     }
 }
 
-/// As it is told.
+/// Usage in the form that the status page shows.
 struct UsageReport: Sendable {
     typealias TableLine = (id: TableID, name: String, usage: Usage)
 
@@ -75,7 +75,7 @@ struct UsageReport: Sendable {
     var busy = Nanoseconds.zero
     var tables: (lines: [TableLine], rest: Usage) = ([], Usage())
     var clients: (lines: [UsageTotals<ClientKey>.Line], rest: Usage) = ([], Usage())
-    /// Those that take up most first.
+    /// Each list begins with the most used table.
     var tablesOfClients: [ClientKey: [String]] = [:]
     var answers = ResponseHistory()
     /// Since the start, for metrics.

@@ -102,7 +102,7 @@ final class TestHost: RouterHost {
             }
         }
         let revision = Revision(revision)
-        #expect(router.take(MapUpdate(isFull: true, from: .none, to: revision, changes: changes)))
+        #expect(router.apply(MapUpdate(isFull: true, from: .none, to: revision, changes: changes)))
     }
 
     // MARK: Driving
