@@ -234,13 +234,12 @@ final class ExchangeExecutor {
     private func end(isApplied: Bool) {
         let running = takeRunning()
         let result = StoreResult(exists: running.sequencers[0] != .zero, isApplied: isApplied)
-        pipeline.count(.put, nil, slot: running.slot)
-        pipeline.finish(running.slot) { running.format.write(count: 1, into: &$0) { _ in result } }
+        pipeline.complete(running.slot, as: .put) {
+            running.format.write(count: 1, into: &$0) { _ in result }
+        }
     }
 
     private func fail(_ error: DatabaseError) {
-        let slot = takeRunning().slot
-        pipeline.count(.put, error.code, slot: slot)
-        pipeline.finish(slot) { $0.error(error) }
+        pipeline.complete(takeRunning().slot, as: .put, error)
     }
 }

@@ -185,10 +185,7 @@ final class ReplyCollector {
         if id.traits.handler == .watch {
             transaction.endWatch(from: Int(pipeline.replies[slot].tally), succeeded: error == nil)
         }
-        pipeline.count(id.traits.operationClass, error?.code, slot: slot)
-        pipeline.finish(slot) { writer in
-            if let error { writer.error(error) } else { success(&writer) }
-        }
+        pipeline.complete(slot, as: id.traits.operationClass, error, success)
     }
 
     /// Writes the reply for the last response, or one element of an array. `tally` excludes this response.

@@ -214,8 +214,7 @@ final class ResponseHandler: PipelineDelegate {
             return receive(destination, .outputBufferFull)
         }
         usage.charge(sent: byteCount, destination, isQuorum: true)
-        pipeline.count(.get, nil, slot: destination.slot)
-        pipeline.finish(destination.slot) {
+        pipeline.complete(destination.slot, as: .get) {
             RecordCommands.writeConflicts(values, context, into: &$0)
         }
     }

@@ -37,10 +37,7 @@ struct CollectionCopy {
             let parts = (try? RESPReply(parsing: reply))?.elements?.compactMap(\.bytes)
         else { return finish(dump) }
         // The source was deleted after the router had read it.
-        guard !parts.isEmpty else {
-            pipeline.count(.put, nil, slot: slot)
-            return pipeline.finish(slot) { $0.integer(0) }
-        }
+        guard !parts.isEmpty else { return pipeline.complete(slot, as: .put) { $0.integer(0) } }
         var denial: Denial?
         CommandReader.read(pipeline.deferred.command) {
             denial = pipeline.connection.currentDenial(of: $0)
@@ -57,9 +54,7 @@ struct CollectionCopy {
         let subject = SlowLog.Subject(key: destination)
         switch result {
         case .success(let reply): pipeline.finish(slot, with: reply, about: subject)
-        case .failure(let error):
-            pipeline.count(.put, error.code, slot: slot, about: subject)
-            pipeline.finish(slot) { $0.error(error) }
+        case .failure(let error): pipeline.complete(slot, as: .put, error, about: subject)
         }
     }
 }

@@ -177,9 +177,7 @@ final class ProgramSender {
         guard command.lookup == nil else { return scripts.lookUpDidFail(error, command.slot) }
         var error = error
         if error.code == .unknownOutcome, !command.isWrite { error.code = .unavailable }
-        pipeline.count(
-            pipeline.commandID(command.slot).traits.operationClass, error.code, slot: command.slot,
-            about: command.subject)
-        pipeline.finish(command.slot) { $0.error(error) }
+        let operation = pipeline.commandID(command.slot).traits.operationClass
+        pipeline.complete(command.slot, as: operation, error, about: command.subject)
     }
 }

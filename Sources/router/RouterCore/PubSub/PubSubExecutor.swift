@@ -91,8 +91,8 @@ final class PubSubExecutor {
             guard let self, pipeline.isWaiting(for: destination) else { return }
             switch result {
             case .success(let count):
-                succeed(destination.slot) { $0.integer(Int64(count)) }
-            case .failure(let error): fail(destination.slot, error)
+                pipeline.complete(destination.slot, as: .other) { $0.integer(Int64(count)) }
+            case .failure(let error): pipeline.complete(destination.slot, as: .other, error)
             }
         }
     }
@@ -145,7 +145,7 @@ final class PubSubExecutor {
         }
         if names.isEmpty { pushes.confirm(verb, nil, count: remaining()) }
         isSubscribed = router.subscribers.contains(pipeline.client)
-        succeed(slot) { _ in }
+        pipeline.complete(slot, as: .other) { _ in }
     }
 
     // MARK: PUBSUB
@@ -156,7 +156,7 @@ final class PubSubExecutor {
         ask(.listNames(kind, pattern: pattern)) { executor, slot, result in
             var names: [Bytes] = []
             if case .names(let all) = result { names = all.filter(executor.connection.mayRead) }
-            executor.succeed(slot) { writer in
+            executor.pipeline.complete(slot, as: .other) { writer in
                 writer.array(count: names.count)
                 for name in names { writer.bulk(name) }
             }
@@ -171,7 +171,7 @@ final class PubSubExecutor {
         let names = positions.map(command.bytes)
         ask(.countSubscribers(kind, names)) { executor, slot, result in
             let pairs = Array(zip(names, result.counts))
-            executor.succeed(slot) { writer in
+            executor.pipeline.complete(slot, as: .other) { writer in
                 writer.array(count: 2 * pairs.count)
                 for (name, count) in pairs {
                     writer.bulk(name)
@@ -183,7 +183,9 @@ final class PubSubExecutor {
 
     func countPatterns() {
         ask(.countPatterns) { executor, slot, result in
-            executor.succeed(slot) { $0.integer(Int64(result.counts.first ?? 0)) }
+            executor.pipeline.complete(slot, as: .other) {
+                $0.integer(Int64(result.counts.first ?? 0))
+            }
         }
     }
 
@@ -201,20 +203,10 @@ final class PubSubExecutor {
         router.hub.submit(request, of: pipeline) { [weak self] result in
             guard let self, pipeline.isWaiting(for: destination) else { return }
             if case .failure(let error) = result {
-                return fail(destination.slot, error)
+                return pipeline.complete(destination.slot, as: .other, error)
             }
             then(self, destination.slot, result)
         }
-    }
-
-    private func succeed(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
-        pipeline.count(.other, nil, slot: slot)
-        pipeline.finish(slot, body)
-    }
-
-    private func fail(_ slot: UInt32, _ error: DatabaseError) {
-        pipeline.count(.other, error.code, slot: slot)
-        pipeline.finish(slot) { $0.error(error) }
     }
 }
 

@@ -220,11 +220,7 @@ final class ScanExecutor {
         advance()
     }
 
-    private func fail(_ error: DatabaseError) {
-        let slot = running!.slot
-        pipeline.count(.list, error.code, slot: slot)
-        pipeline.finish(slot) { $0.error(error) }
-    }
+    private func fail(_ error: DatabaseError) { pipeline.complete(running!.slot, as: .list, error) }
 
     // MARK: Steps
 
@@ -356,8 +352,7 @@ final class ScanExecutor {
 
     private func end(_ write: (ScanReply, inout RESPWriter) -> Void) {
         let (slot, format) = (running!.slot, running!.format)
-        pipeline.count(.list, nil, slot: slot)
-        pipeline.finish(slot) { write(format, &$0) }
+        pipeline.complete(slot, as: .list) { write(format, &$0) }
     }
 
     private func replyAll() {

@@ -224,13 +224,13 @@ struct ClientCommands {
             if pipeline.replies.delivery != .off { pipeline.setReplies(.skipNext) }
             pipeline.recorder.didReply(isError: false)
         } else {
-            pipeline.refuseSyntax()
+            pipeline.reply(.syntax)
         }
     }
 
     fileprivate func acceptSwitch(_ command: ParsedCommand) {
         guard command.argument(2, is: "ON") || command.argument(2, is: "OFF") else {
-            return pipeline.refuseSyntax()
+            return pipeline.reply(.syntax)
         }
         pipeline.reply { $0.ok() }
     }

@@ -65,7 +65,7 @@ struct ConnectionCommands {
     static let compatibleVersion = "7.2.0"
 
     fileprivate func ping(_ command: ParsedCommand) {
-        guard command.count <= 2 else { return pipeline.refuseArity("ping") }
+        guard command.count <= 2 else { return pipeline.reply(.wrongArity("ping")) }
         guard !pubSub.isRestricted else { return pubSub.pong(command) }
         if command.count == 2 {
             pipeline.reply { $0.bulk(command[1]) }
@@ -176,7 +176,7 @@ struct ConnectionCommands {
     /// Libraries send a configured user even where no password is needed, so only a password without a user is an
     /// error there.
     fileprivate func authenticate(_ command: ParsedCommand) {
-        guard command.count <= 3 else { return pipeline.refuseSyntax() }
+        guard command.count <= 3 else { return pipeline.reply(.syntax) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }
         if command.count == 2, case .welcome = router.access.claim(User.defaultName) {
             return pipeline.reply {

@@ -140,7 +140,7 @@ final class DatabaseCommands {
             command.count == 1
                 || command.count == 2
                     && (command.argument(1, is: "ASYNC") || command.argument(1, is: "SYNC"))
-        else { return pipeline.refuseSyntax() }
+        else { return pipeline.reply(.syntax) }
         do throws(DatabaseError) {
             guard try areAvailable(for: command) else { return }
         } catch {
@@ -159,8 +159,7 @@ final class DatabaseCommands {
 
     private func flushFirst(of remaining: ArraySlice<DatabaseID>, _ destination: Destination) {
         guard let database = remaining.first else {
-            pipeline.count(.table, nil, slot: destination.slot)
-            return pipeline.finish(destination.slot) { $0.ok() }
+            return pipeline.complete(destination.slot, as: .table)
         }
         let sentAt = router.now
         controllerRequests.send(.flush(database), needing: .drop, for: destination) {
@@ -202,10 +201,7 @@ final class DatabaseCommands {
             failure = DatabaseError(
                 .unknownOutcome, failure.message + "; lower databases were flushed")
         }
-        pipeline.count(.table, failure.code, slot: destination.slot)
-        pipeline.finish(destination.slot) {
-            $0.error(
-                DatabaseError(failure.code, "database \(remaining.first!): \(failure.message)"))
-        }
+        let message = "database \(remaining.first!): \(failure.message)"
+        pipeline.complete(destination.slot, as: .table, DatabaseError(failure.code, message))
     }
 }

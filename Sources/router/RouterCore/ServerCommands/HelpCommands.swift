@@ -136,7 +136,7 @@ struct HelpCommands {
     private func filteredCommands(_ command: ParsedCommand) -> [CommandSpec]? {
         if command.count == 2 { return CommandTable.specs }
         guard command.count == 5, command.argument(2, is: "FILTERBY") else {
-            pipeline.refuseSyntax()
+            pipeline.reply(.syntax)
             return nil
         }
         if command.argument(3, is: "MODULE") { return [] }
@@ -147,7 +147,7 @@ struct HelpCommands {
             }
         }
         guard command.argument(3, is: "PATTERN") else {
-            pipeline.refuseSyntax()
+            pipeline.reply(.syntax)
             return nil
         }
         guard let pattern = pipeline.readPattern(wanted) else { return nil }

@@ -78,7 +78,7 @@ struct LatencyCommands {
     let pipeline: Pipeline
 
     fileprivate func listSlowCommands(_ command: ParsedCommand) {
-        guard command.count <= 3 else { return pipeline.refuseArity("slowlog|get") }
+        guard command.count <= 3 else { return pipeline.reply(.wrongArity("slowlog|get")) }
         var count = 10
         if command.count == 3 {
             guard let wanted = command.integer(2), wanted >= -1 else {

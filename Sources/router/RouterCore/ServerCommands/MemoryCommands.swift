@@ -91,7 +91,7 @@ final class MemoryCommands {
         if command.count > 3 {
             guard command.count == 5, command.argument(3, is: "SAMPLES"),
                 let wanted = command.integer(4), wanted >= 0
-            else { return pipeline.refuseSyntax() }
+            else { return pipeline.reply(.syntax) }
             samples = wanted == 0 ? .max : Int(wanted)
         }
         let id = CommandTable.find(command)!
@@ -116,14 +116,12 @@ final class MemoryCommands {
             switch result {
             // The reply is in RESP2, whose null differs from that of RESP3.
             case .success(let reply) where (try? RESPReply(parsing: reply)) == .null:
-                pipeline.count(id.traits.operationClass, nil, slot: slot, about: subject)
-                pipeline.finish(slot) { $0.null() }
+                pipeline.complete(slot, as: id.traits.operationClass, about: subject) { $0.null() }
             case .success(let reply):
                 pipeline.finish(slot, with: reply, about: subject)
             case .failure(var error):
                 if error.code == .unknownOutcome { error.code = .unavailable }
-                pipeline.count(id.traits.operationClass, error.code, slot: slot, about: subject)
-                pipeline.finish(slot) { $0.error(error) }
+                pipeline.complete(slot, as: id.traits.operationClass, error, about: subject)
             }
         }
     }

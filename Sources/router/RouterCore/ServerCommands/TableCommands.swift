@@ -213,10 +213,10 @@ final class TableCommands {
                 quorum: isLed ? nil : options)
         ) { [unowned self] slot, error in
             guard let error, error.code == .tableExists, ifMissing else {
-                return end(slot, error.map(pipeline.failure(ofCreation:)))
+                return pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofCreation:)))
             }
             pagedHashTables.find(name, slot: slot, otherwise: error) { [unowned self] in
-                end(slot, $0)
+                pipeline.complete(slot, as: .table, $0)
             }
         }
     }
@@ -234,10 +234,10 @@ final class TableCommands {
         let name = command.bytes(1)
         ask(command, .kvDrop, .drop(name: command.text(1))) { [unowned self] slot, error in
             guard let error, error.code == .tableNotFound else {
-                return end(slot, error.map(pipeline.failure(ofRequest:)))
+                return pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofRequest:)))
             }
             pagedHashTables.drop(name, slot: slot, otherwise: error) { [unowned self] in
-                end(slot, $0)
+                pipeline.complete(slot, as: .table, $0)
             }
         }
     }
@@ -253,13 +253,6 @@ final class TableCommands {
         controllerRequests.send(
             request, needing: id.spec.rights(onName: 0), for: pipeline.destination(slot, 0)
         ) { completion(slot, $0) }
-    }
-
-    private func end(_ slot: UInt32, _ error: DatabaseError?) {
-        pipeline.count(.table, error?.code, slot: slot)
-        pipeline.finish(slot) { writer in
-            if let error { writer.error(error) } else { writer.ok() }
-        }
     }
 
     // MARK: Looking
@@ -283,10 +276,7 @@ final class TableCommands {
         let (name, slot) = (command.text(1), pipeline.openSlot(.kvDescribe))
         pagedHashTables.find(command.bytes(1), slot: slot, otherwise: Self.noSuchTable) {
             [unowned self] error in
-            pipeline.count(.other, error?.code, slot: slot)
-            pipeline.finish(slot) { writer in
-                if let error { writer.error(error) } else { writer.describe(keys, forHash: name) }
-            }
+            pipeline.complete(slot, as: .other, error) { $0.describe(keys, forHash: name) }
         }
     }
 }

@@ -126,7 +126,7 @@ struct UserCommands {
     fileprivate func describeUser(_ command: ParsedCommand) {
         let name = command.text(2)
         guard connection.has(.viewer) || name == connection.userName else {
-            return pipeline.refuseCommand("acl|getuser")
+            return pipeline.refuse(.command("acl|getuser"))
         }
         guard let user = knownUsers.first(where: { $0.name == name }) else {
             return pipeline.reply { $0.null() }
@@ -151,7 +151,7 @@ struct UserCommands {
     }
 
     fileprivate func listCategories(_ command: ParsedCommand) {
-        guard command.count <= 3 else { return pipeline.refuseArity("acl|cat") }
+        guard command.count <= 3 else { return pipeline.reply(.wrongArity("acl|cat")) }
         let names: [String]
         if command.count == 2 {
             names = Set(CommandTable.specs.flatMap(\.categories)).sorted()

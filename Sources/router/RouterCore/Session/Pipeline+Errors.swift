@@ -6,9 +6,6 @@ import RedisCommands
 import SecurityCore
 
 extension Pipeline {
-    func refuseArity(_ name: String) { reply(.wrongArity(name)) }
-
-    func refuseSyntax() { reply(.syntax) }
 
     /// Nil after an error reply.
     func readPattern(_ bytes: Bytes) -> GlobPattern? {
@@ -64,8 +61,6 @@ extension Pipeline {
         refuse(denial)
         return false
     }
-
-    func refuseCommand(_ name: String) { refuse(.command(name)) }
 
     /// `slot`: that of the command, if it has one already.
     func refuse(_ denial: Denial, in slot: UInt32? = nil) {

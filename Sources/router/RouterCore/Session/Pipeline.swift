@@ -200,6 +200,18 @@ final class Pipeline {
         if mode != .open || hasPendingCommands { maybeResume() }
     }
 
+    /// Counts a command that has ended, and replies with `error`, or else with what `success` writes.
+    @inline(__always)
+    func complete(
+        _ slot: UInt32, as operation: OperationClass, _ error: DatabaseError? = nil,
+        about subject: SlowLog.Subject? = nil, _ success: (inout RESPWriter) -> Void = { $0.ok() }
+    ) {
+        count(operation, error?.code, slot: slot, about: subject)
+        finish(slot) { writer in
+            if let error { writer.error(error) } else { success(&writer) }
+        }
+    }
+
     /// Counts and finishes a command whose reply a leader has encoded.
     func finish(_ slot: UInt32, with reply: Bytes, about subject: SlowLog.Subject) {
         let isError = reply.first == UInt8(ascii: "-")

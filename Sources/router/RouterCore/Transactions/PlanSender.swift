@@ -84,8 +84,6 @@ final class PlanSender {
         for (charge, table) in responses { usage.chargeQuotas(charge, table: table) }
         transaction.reset()
         pipeline.recorder.transactionDidCommit()
-        pipeline.count(.other, nil, slot: slot)
-        pipeline.finish(slot) { $0.array(count: count) }
-
+        pipeline.complete(slot, as: .other) { $0.array(count: count) }
     }
 }
