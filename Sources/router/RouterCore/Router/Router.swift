@@ -45,7 +45,7 @@ public final class Router {
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
-    /// Who waits to learn whether a table is gone, or for one to be created.
+    /// Callers that wait to learn whether a table is gone, or for one to be created.
     private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations:
         [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
@@ -121,7 +121,7 @@ public final class Router {
         access = AccessPolicy(
             state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
         var judged: [Bytes: Account?] = [:]
-        for session in clients.all { session.accessDidChange(judged: &judged) }
+        for session in clients.all { session.authenticator.accessDidChange(judged: &judged) }
     }
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
@@ -132,15 +132,15 @@ public final class Router {
         if level >= .loggedUpdates { core.numberWrites(as: name) }
     }
 
-    /// Nodes have forms for plain keys, deadlines and transactions.
+    /// Nodes support plain keys, TTLs and transactions.
     var hasPlainKeys: Bool { level >= .loggedUpdates }
-    /// The first controller that answers tells the level, and then the map.
+    /// The first controller that responds sends the format version before the map.
     var knowsLevel: Bool { core.map.revision != .none }
 
-    /// Nodes take reads that any replica may answer, and writes that say who has to have them.
+    /// Nodes accept stale reads, and writes with their own acknowledgement level.
     var knowsRequestLevels: Bool { level >= .consistencyLevels }
 
-    /// Nodes of the first level take no longer request for a list than a value may be.
+    /// At format version 1, a list request may be no larger than a value.
     var listRequestBytesMax: Int {
         level < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
     }
@@ -158,21 +158,22 @@ public final class Router {
     public func openSession(on transport: any ClientTransport) -> ClientSession {
         statistics.acceptedClients += 1
         let session = ClientSession(
-            router: self, transport: transport, client: core.openClient(),
-            serial: statistics.acceptedClients)
+            Connection(
+                self, transport: transport, client: core.openClient(),
+                serial: statistics.acceptedClients))
         clients.insert(session)
-        session.classifySilentClient()
+        session.authenticator.classifySilentClient()
         return session
     }
 
     func sessionDidClose(_ session: ClientSession) {
-        if !session.replies.ring.isEmpty {
+        if !session.pipeline.replies.ring.isEmpty {
             tick()
             statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
         }
-        core.closeClient(session.client)
-        if quorum.pendingOperations > 0 { quorum.closeClient(session.client) }
-        subscribers.removeAll(of: session.client)
+        core.closeClient(session.pipeline.client)
+        if quorum.pendingOperations > 0 { quorum.closeClient(session.pipeline.client) }
+        subscribers.removeAll(of: session.pipeline.client)
         clients.remove(session)
     }
 
@@ -200,7 +201,7 @@ public final class Router {
         updateStatus()
     }
 
-    /// It carries out nothing more on this connection, which ends now.
+    /// The node closes this connection, and will execute none of its outstanding requests.
     public func nodeDidFinish(_ node: NodeID) {
         tick()
         core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
@@ -240,11 +241,11 @@ public final class Router {
         while !reader.isAtEnd {
             let cost = try RequestCost(from: &reader)
             guard let destination = core.destination(of: cost.token, sentTo: node) else { continue }
-            clients[destination.client]?.charge(cost, destination)
+            clients[destination.client]?.usage.charge(cost, destination)
         }
     }
 
-    /// A node tells what became of writes that a former leader has not answered.
+    /// A node reports the outcomes of writes that a former leader has not answered.
     public func receiveFates(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
@@ -293,7 +294,7 @@ public final class Router {
         answering = (node, submitted)
         defer { answering = nil }
         if let session = clients[destination.client] {
-            session.receive(destination, OperationAnswer(response))
+            session.responses.receiveFromNode(destination, OperationAnswer(response))
         } else {
             // It ignores the response if an earlier one has ended the client.
             keyCounter.receive(destination, OperationAnswer(response))
@@ -302,8 +303,8 @@ public final class Router {
 
     // MARK: Map
 
-    /// Takes over an update; false when a full one is needed.
-    public func take(_ update: MapUpdate) -> Bool {
+    /// Applies a map update. Returns false if a full one is needed.
+    public func apply(_ update: MapUpdate) -> Bool {
         tick()
         let held = core.map.revision
         // A controller that is behind tells nothing new, except perhaps about leaders.
@@ -492,7 +493,7 @@ public final class Router {
 
     /// Passes all usage so far to the host.
     public func reportUsage() {
-        for session in clients.all { session.use(session.usage.table) }
+        for session in clients.all { session.usage.report() }
         flushUsage()
     }
 

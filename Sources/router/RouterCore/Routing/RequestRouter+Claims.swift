@@ -11,8 +11,8 @@ import ValueCore
 
 extension RequestRouter {
     /// What a claimed name is.
-    public enum Claimant: Equatable, Sendable {
-        /// That of a table, which may be about to appear.
+    enum Claimant: Equatable, Sendable {
+        /// The claim belongs to a table that exists or is being created.
         case table
         /// Free: the table was dropped.
         case gone
@@ -23,14 +23,14 @@ extension RequestRouter {
     /// Gone tables that are remembered. Those that are forgotten are asked about again.
     private static let goneTablesMax = 1_024
 
-    public func claimant(_ table: TableID) -> Claimant {
+    func claimant(_ table: TableID) -> Claimant {
         // It is in the map before it claims its name.
         if let known = map.tables[table] { return known.state == .dropping ? .gone : .table }
         return goneTables.contains(table) ? .gone : .unknown
     }
 
     /// A controller was asked about `table`. `isMapConfirmed`: the map is at least as new as the question.
-    public mutating func settle(
+    mutating func settle(
         _ table: TableID, isMapConfirmed: Bool, now: Instant, into effects: inout RouterEffects
     ) {
         askedTables.remove(table)
@@ -42,13 +42,13 @@ extension RequestRouter {
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
-    mutating func noteFormer(_ tables: [Table]) {
+    mutating func rememberFormerNames(_ tables: [Table]) {
         if !tables.isEmpty, formerNames.count > Self.goneTablesMax { formerNames = [:] }
         for table in tables { formerNames[table.id] = table.name }
     }
 
-    /// Of a table that has left the map lately.
-    public func formerName(of table: TableID) -> Bytes? {
+    /// Returns the name of a table that has recently left the map.
+    func formerName(of table: TableID) -> Bytes? {
         formerNames[table].map { Bytes($0.utf8) }
     }
 

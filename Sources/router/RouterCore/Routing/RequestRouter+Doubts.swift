@@ -7,29 +7,23 @@ import KVBase
 import ShardCore
 
 /// The outcome of an in-doubt write, as reported by the group's leader.
-public struct WriteResolution: Sendable {
-    /// Those of the `WriteInquiry`.
-    public var token: UInt32
-    public var serial: UInt32
+struct WriteResolution: Sendable {
+    /// The token and serial are those of the `WriteInquiry`.
+    var token: UInt32
+    var serial: UInt32
     /// `.unavailable`: the write did not and will not take effect. `.unknownOutcome`: undetermined.
     /// Any other value is the write's result.
-    public var error: ErrorCode?
+    var error: ErrorCode?
     /// Whether the previous record is included.
-    public var hasPrevious: Bool
+    var hasPrevious: Bool
 
-    public init(token: UInt32, serial: UInt32, error: ErrorCode?, hasPrevious: Bool) {
-        self.token = token
-        self.serial = serial
-        self.error = error
-        self.hasPrevious = hasPrevious
-    }
 }
 
 /// The replies that a resolution yields, if any: to the write, and to earlier reads of its key,
 /// which get the previous record.
-public struct ResolvedReplies: Equatable, Sendable {
-    public var write: ResponseVerdict
-    public var reads: [ResponseVerdict] = []
+struct ResolvedReplies: Equatable, Sendable {
+    var write: ResponseVerdict
+    var reads: [ResponseVerdict] = []
 }
 
 extension RequestRouter {
@@ -40,7 +34,7 @@ extension RequestRouter {
     }
 
     /// The group has answered a write that took effect or whose condition did not hold.
-    mutating func noteAnswer(to index: UInt32) {
+    mutating func recordAnswer(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
             answered += Array(repeating: 0, count: group + 1 - answered.count)
@@ -51,7 +45,7 @@ extension RequestRouter {
     // MARK: Asking
 
     /// Looks for writes at leaders that were followed by others.
-    mutating func noteDoubts() {
+    mutating func findWritesInDoubt() {
         guard name != nil else { return }
         var groups: Set<GroupID> = []
         forEachUnderWay { _, operation in
@@ -73,11 +67,11 @@ extension RequestRouter {
 
     /// Asks a leader that serves about all writes that were sent to its predecessors and not answered. Again each
     /// time it says that it leads, for an answer may be lost.
-    public mutating func ask(
+    mutating func ask(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
         guard let name, doubtful.contains(leader.group), map.leader(of: leader.group) == leader,
-            let place = linkPlace(of: leader.node), links[Int(place)].isOpen
+            let link = linkIndex(of: leader.node), links[Int(link)].isOpen
         else { return }
         let twins = unansweredTwins()
         var writes: [WriteInquiry.Write] = []
@@ -87,7 +81,7 @@ extension RequestRouter {
             if operation.leaderTerm == leader.term {
                 // It still leads, and may yet read what was lost on the way to it.
                 if operation.state == .lost { hopeless.append(index) }
-            } else if operation.state == .lost || operation.link != place {
+            } else if operation.state == .lost || operation.link != link {
                 writes.append(
                     WriteInquiry.Write(
                         token: index, serial: UInt32(truncatingIfNeeded: operation.serial),
@@ -126,7 +120,7 @@ extension RequestRouter {
 
     /// Takes what `node` says of writes, which leads `group` in `term`; returns for each whether its client is to be
     /// answered so. Those that took no effect are sent again.
-    public mutating func receive(
+    mutating func receive(
         _ fates: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
         now: Instant,
         into effects: inout RouterEffects
@@ -174,7 +168,7 @@ extension RequestRouter {
             var verdict = ResolvedReplies(write: .dropped)
             verdict.reads = reads.map { end($0) }
             failOvertaken(by: fate.token, into: &effects)
-            noteAnswer(to: fate.token)
+            recordAnswer(to: fate.token)
             verdict.write = end(fate.token)
             return verdict
         }
@@ -205,7 +199,7 @@ extension RequestRouter {
     /// Ends an operation with what the next leader says of it.
     private mutating func end(_ index: UInt32) -> ResponseVerdict {
         let operation = operations[Int(index)]
-        noteEnd(of: index)
+        recordEnd(of: index)
         if operation.state == .sent { abandon(index) } else { release(index) }
         return .deliver(operation.destination, operation.code, submitted: operation.submitted)
     }
@@ -234,7 +228,7 @@ private struct SameKeyRequests {
     var next = 0
     /// Unanswered, in front of `next`.
     var reads: [UInt32] = []
-    /// Between them is a write of which nobody can tell yet: nor what they have to see.
+    /// A write with an unknown outcome lies between them, so what they must return is unknown too.
     var isBlocked = false
 
     mutating func add(_ index: UInt32, _ operation: PendingOperation) {

@@ -4,27 +4,27 @@ import KVBase
 import ShardCore
 
 /// An operation that took longer than `RouterTuning.slowAfter`.
-public struct SlowOperation: Hashable, Sendable {
+struct SlowOperation: Hashable, Sendable {
     /// A node had it, or it waited.
-    public struct Stay: Hashable, Sendable {
+    struct Stay: Hashable, Sendable {
         /// `.none`: no node could have it.
-        public var node: NodeID
-        public var took: Nanoseconds
+        var node: NodeID
+        var took: Nanoseconds
         /// Why it had to go on from there; nil for what it waited for, and for where it was answered.
-        public var reason: RetryReason?
+        var reason: RetryReason?
     }
 
-    public var table: TableID
-    public var group: GroupID
-    /// As clients know it; the beginning of a long one. Empty for lists and transactions.
-    public var key: Bytes
+    var table: TableID
+    var group: GroupID
+    /// The client's key, truncated if it is long. Empty for lists and transactions.
+    var key: Bytes
     /// In order.
-    public var stays: [Stay]
+    var stays: [Stay]
 }
 
-/// Of one that was not answered at its first attempt.
+/// The attempts of an operation that was not answered at the first one.
 struct OperationTrail: Sendable {
-    /// An operation that nobody takes is tried again and again.
+    /// The history is bounded, since an operation that no node accepts is retried many times.
     static let staysMax = 16
 
     var stays: [SlowOperation.Stay] = []
@@ -32,15 +32,15 @@ struct OperationTrail: Sendable {
 }
 
 extension RequestRouter {
-    public static let keyBytesMax = 64
+    static let keyBytesMax = 64
 
-    /// Of the slow operations that have ended since `forgetSlow`, the last of that slot.
-    public func slowOperation(of destination: Destination) -> SlowOperation? {
+    /// Returns the slot's last slow operation that has ended since `forgetSlow`.
+    func slowOperation(of destination: Destination) -> SlowOperation? {
         slow[SlotKey(destination)]
     }
 
-    /// At the end of each turn: whoever wanted to know has asked.
-    public mutating func forgetSlow() { if !slow.isEmpty { slow.removeAll() } }
+    /// Call at the end of each turn, when the slow log has its entries.
+    mutating func forgetSlow() { if !slow.isEmpty { slow.removeAll() } }
 
     struct SlotKey: Hashable {
         var client: UInt32
@@ -65,7 +65,7 @@ extension RequestRouter {
     }
 
     /// Notes the way of an operation that ends now, if it is slow. It has its bytes still.
-    mutating func noteEnd(of index: UInt32) {
+    mutating func recordEnd(of index: UInt32) {
         guard tuning.slowAfter > .zero, operations[Int(index)].code != .wait,
             stepTime - operations[Int(index)].submitted > tuning.slowAfter
         else { return }

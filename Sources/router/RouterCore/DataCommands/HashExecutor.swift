@@ -1,0 +1,175 @@
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+
+/// Executes operations on the fields of a hash. On a table each field is an operation; any other name goes to
+/// `ProgramExecutor` or, where hashes cannot have pages, to `InlineHashExecutor`.
+final class HashExecutor {
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+    private let scans: ScanExecutor
+    private let inlineHashes: InlineHashExecutor
+    private let programs: ProgramExecutor
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
+        _ collector: ReplyCollector, _ scans: ScanExecutor, _ inlineHashes: InlineHashExecutor,
+        _ programs: ProgramExecutor
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
+        (self.collector, self.scans, self.inlineHashes) = (collector, scans, inlineHashes)
+        self.programs = programs
+    }
+
+    func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
+    {
+        let positions = request.positions
+        guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
+            if evaluation.takesHashes { return try programs.execute(command, id) }
+            return try inlineHashes.get(request, command, id)
+        }
+        let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
+        let flags = id.traits.projection!.flags
+        let slot = try collector.open(command, id, parts: positions.count).slot
+        collector.forEachDistinct(positions, of: command, slot) { key, destination in
+            let route = destination.part == 0 ? first : keyspace.tableRoute(command, key: key)!
+            sender.submit(code, flags, nil, route, key, .noBytes, destination)
+        }
+    }
+
+    func scan(_ request: ScanRequest, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        guard keyspace.isTable(command[1]) else {
+            if id.traits.target == .fields, evaluation.takesHashes {
+                return try programs.execute(command, id)
+            }
+            return try inlineHashes.scan(request, command, id)
+        }
+        try scans.scan(request, table: command.bytes(1), id)
+    }
+
+    func put(_ request: PutRequest, ifAbsent: Bool, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        let (start, count) = (request.pairs.lowerBound, request.pairs.count / 2)
+        guard let first = keyspace.tableRoute(command, key: command[start]) else {
+            return try updateWithoutTable(command, id) {
+                request.positions.map {
+                    FieldUpdate(
+                        command[$0],
+                        ValueUpdate(.set(command[$0 + 1]), nil, ifAbsent ? .ifAbsent : []))
+                }
+            }
+        }
+        let slot = try collector.open(command, id, parts: count).slot
+        for part in 0..<count {
+            let key = command[start + 2 * part]
+            sender.submit(
+                .put, request.needsExistence ? .wantsPrevious : [], ifAbsent ? .zero : nil,
+                part == 0 ? first : keyspace.tableRoute(command, key: key)!, key,
+                command[start + 2 * part + 1], pipeline.destination(slot, UInt32(part)))
+        }
+    }
+
+    func delete(_ request: DeleteRequest, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        let positions = request.positions
+        guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
+            return try updateWithoutTable(command, id) {
+                positions.map { FieldUpdate(command[$0], ValueUpdate(.remove)) }
+            }
+        }
+        let slot = try collector.open(command, id, parts: positions.count).slot
+        for (part, position) in positions.enumerated() {
+            let key = command[position]
+            sender.submit(
+                .delete, .wantsPrevious, nil,
+                part == 0 ? first : keyspace.tableRoute(command, key: key)!,
+                key, .noBytes, pipeline.destination(slot, UInt32(part)))
+        }
+    }
+
+    func update(_ request: UpdateRequest, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        guard let first = keyspace.tableRoute(command, key: command[request.arguments.lowerBound])
+        else {
+            return try updateWithoutTable(command, id, if: request.condition) {
+                request.fields(of: command)
+            }
+        }
+        guard request.condition.isEmpty || request.count == 1 else {
+            throw DatabaseError(
+                .refused,
+                "on a table, FNX and FXX accept only a single key, because its records are"
+                    + " not written atomically together")
+        }
+        let slot = try collector.open(command, id, parts: request.count).slot
+        func send(_ destination: Destination) {
+            var field = request.field(Int(destination.part), of: command)
+            field.update.options.formUnion(request.condition)
+            let route =
+                destination.part == 0 ? first : keyspace.tableRoute(command, key: field.name)!
+            sender.submit(field.update, route, field.name, destination)
+        }
+        if id.traits.returnsValues, request.keepsValues {
+            collector.forEachDistinct(request.arguments, of: command, slot) { send($1) }
+        } else {
+            for part in 0..<request.count { send(pipeline.destination(slot, UInt32(part))) }
+        }
+    }
+
+    // MARK: Missing tables
+
+    private func updateWithoutTable(
+        _ command: ParsedCommand, _ id: CommandID, if condition: UpdateOptions = [],
+        fields: () -> [FieldUpdate]
+    ) throws(DatabaseError) {
+        if evaluation.createsTable(command, id) { return try createTable(for: command) }
+        if id.traits.createsHash, !router.hasPlainKeys {
+            // A router that has just started, or has missed the upgrade, must not take a hash for a table.
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+            return try createTable(for: command)
+        }
+        if evaluation.takesHashes { return try programs.execute(command, id) }
+        try inlineHashes.update(fields(), if: condition, command, id)
+    }
+
+    /// Runs the command again once its table exists. An inline hash is converted, and a string is an error.
+    func createTable(for command: ParsedCommand) throws(DatabaseError) {
+        guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
+        if tableWaiter.isKnownHash(command) { return tableWaiter.awaitOwnTable(command) }
+        if !pipeline.isMapConfirmed, !transaction.isPlanning,
+            keyspace.keyRoute(command[1]) != nil
+        {
+            return lookUpName(command)
+        }
+        router.statistics.unknownTables += 1
+        tableWaiter.awaitOwnTable(command)
+    }
+
+    /// Runs the command again once the type of its name is known. A transaction, which may have many such names, asks a
+    /// controller instead of reading their records.
+    func lookUpName(_ command: ParsedCommand) {
+        guard !transaction.isPlanning, let route = keyspace.keyRoute(command[1])
+        else { return tableWaiter.confirmMap(command) }
+        router.statistics.unknownTables += 1
+        pipeline.postpone(command, .waitingForTable)
+        sender.look(
+            at: command[1], route, .metadata,
+            pipeline.destination(pipeline.openSlot(.nameLookup), 0))
+    }
+}

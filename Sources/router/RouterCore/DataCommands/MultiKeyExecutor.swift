@@ -1,0 +1,288 @@
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+
+/// Sends MGET, MSET, DEL and EXISTS of several keys as one atomic operation, where one group holds all the keys and
+/// they fit into a transaction. Unlike EXEC, they wait only for commands that name the same keys (`MultiKeyQueue`).
+final class MultiKeyExecutor {
+    /// The `Destination.part` of the operation that carries all keys.
+    private static let allKeysPart = UInt32.max - 1
+
+    private let router: Router
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+
+    @exclusivity(unchecked) private var queue = MultiKeyQueue()
+    /// The size of the responses that wait for those of earlier commands.
+    @exclusivity(unchecked) private var byteCount = 0 {
+        didSet { pipeline.collectedBytes += byteCount - oldValue }
+    }
+
+    init(
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline, _ usage: UsageRecorder, _ sender: OperationSender,
+        _ collector: ReplyCollector
+    ) {
+        router = pipeline.router
+        (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
+        (self.pipeline, self.usage, self.sender) = (pipeline, usage, sender)
+        self.collector = collector
+    }
+
+    var isEmpty: Bool { queue.isEmpty }
+
+    func isWaiting(for destination: Destination) -> Bool {
+        destination.part == Self.allKeysPart && !isEmpty
+    }
+
+    // MARK: Sending
+
+    /// False: the caller has to send one operation per key.
+    func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) -> Bool {
+        guard id.traits.isMultiKey, command.count > 1 + id.definition.spec.keyStep,
+            !transaction.isPlanning, router.level >= .multiKeyOperations
+        else { return false }
+        let isRead = id.traits.readsManyKeys
+        let keys = command.keyPositions(id).map { stableHash(command[$0]) }
+        let plan = plan(command, id)
+        let hasOthers =
+            pipeline.replies.ring.count - pipeline.replies.ring.stashedCount > queue.count
+        if queue.blocks(keys, isSnapshotRead: isRead && plan != nil)
+            || plan != nil && hasOthers
+                && router.core.mayHavePending(Set(keys), of: pipeline.client)
+        {
+            pipeline.postpone(command, .waitingForEarlier)
+            return true
+        }
+        guard let plan else { return false }
+        let slot = try collector.open(command, id, parts: keys.count).slot
+        var encoded: Bytes = []
+        encoded.reserveCapacity(command.byteCount + 16 * command.count)
+        command.encode(into: &encoded)
+        let queued = MultiKeyQueue.Command(
+            slot: slot, encoded: encoded, keys: keys, isWrite: !isRead)
+        queue.append(queued)
+        // Usage counts each key as a request. `submit` and `receive` count the first.
+        for _ in keys.dropFirst() {
+            usage.charge(
+                plan.route!, isWrite: !isRead, 0, pipeline.destination(slot, 0),
+                isAdditionalKey: true)
+        }
+        usage.addRecords(keys.count - 1)
+        send(plan, for: queued)
+        return true
+    }
+
+    /// Whether the command names a key of a multi-key command in flight.
+    func blocks(_ command: ParsedCommand) -> Bool {
+        guard !queue.isEmpty, let id = CommandTable.find(command),
+            id.definition.spec.accepts(command.count),
+            // `execute` decides for these.
+            !id.traits.readsManyKeys || command.count == 2,
+            let positions = id.definition.spec.keyPositions(in: command.count)
+        else { return false }
+        return queue.blocks(
+            positions.map { stableHash(command[$0]) }, isSnapshotRead: false)
+    }
+
+    /// Nil when the command cannot be atomic.
+    private func plan(
+        _ command: ParsedCommand, _ id: CommandID, ignoring droppedTable: TableID = .none
+    ) -> TransactionPlan? {
+        var plan = TransactionPlan()
+        var value = ByteWriter()
+        let isRead = id.traits.readsManyKeys
+        for position in command.keyPositions(id) {
+            guard let route = keyspace.keyRoute(command[position]) else { return nil }
+            if !isRead {
+                value.removeAll()
+                RecordUpdate(command.action(id, at: position), gone: droppedTable).encode(
+                    into: &value)
+            }
+            value.bytes.withUnsafeBytes {
+                plan.add(
+                    isRead ? .look : .updateName,
+                    flags: id.traits.projection?.flags ?? .abortsOnError,
+                    route: route, key: command[position], value: $0,
+                    for: pipeline.destination(0, 0))
+            }
+            guard plan.obstacle == nil else { return nil }
+        }
+        return plan
+    }
+
+    private func send(_ plan: TransactionPlan, for queued: MultiKeyQueue.Command) {
+        plan.encode().withUnsafeBytes {
+            sender.submit(
+                queued.method == .snapshotRead ? .lookMany : .transact, [], nil, plan.route!,
+                .noBytes, $0, pipeline.destination(queued.slot, Self.allKeysPart))
+        }
+    }
+
+    private func retry(_ queued: MultiKeyQueue.Command, _ id: CommandID) {
+        guard keyspace.keyRoute(.noBytes) != nil else { return fail(queued, .keyspaceMissing) }
+        var queued = queued
+        CommandReader.read(queued.encoded) { command in
+            guard connection.currentDenial(of: command) == nil else {
+                return fail(queued, .permissionWithdrawn)
+            }
+            let plan =
+                queued.method == .perKey ? nil : plan(command, id, ignoring: queued.droppedTable)
+            if plan == nil { queued.method = .perKey }
+            queue.retryFirst(as: queued)
+            if let plan { return send(plan, for: queued) }
+            guard id.traits.readsManyKeys else { return updateEachKey(command, id, queued.slot) }
+            collector.forEachDistinct(command.names, of: command, queued.slot) {
+                sender.look(at: $0, id.traits.projection!, $1)
+            }
+        }
+    }
+
+    /// MSET or DEL as one operation per key. Precondition: there is a table of names.
+    func updateEachKey(_ command: ParsedCommand, _ id: CommandID, _ slot: UInt32) {
+        // Within EXEC, a table that the map lacks makes the transaction start again.
+        let flags: OperationFlags =
+            transaction.isPlanning && command.count > 3
+                && router.level >= .multiKeyOperations
+            ? .abortsOnError : []
+        for (part, position) in command.keyPositions(id).enumerated() {
+            sender.submit(
+                RecordUpdate(command.action(id, at: position)),
+                keyspace.keyRoute(command[position])!, command[position],
+                pipeline.destination(slot, UInt32(part)), flags: flags)
+        }
+    }
+
+    // MARK: Responses
+
+    func receive(
+        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+    ) {
+        let slot = destination.slot
+        if let error = answer.databaseError {
+            if let table = error.table, router.core.claimant(table) == .unknown {
+                return router.ask(about: table) { [weak self] failure in
+                    self?.pipeline.respond(destination, failure ?? error)
+                }
+            }
+            queue.receive(.failure(error), for: slot)
+        } else if pipeline.commandID(slot).traits.projection?.hasValue == true,
+            // Per key, because the session estimates the size of future values from it.
+            !pipeline.admitsValue(of: answer.payload.count / Int(pipeline.replies[slot].remaining))
+        {
+            queue.receive(.failure(.outputBufferFull), for: slot)
+        } else {
+            byteCount += answer.payload.count
+            queue.receive(.success(Bytes(answer.payload)), for: slot)
+        }
+        drain(to: receiver)
+    }
+
+    /// Handles the responses that are next in order, and passes the result for each key to `receiver`.
+    func drain(to receiver: some ResponseReceiver) {
+        guard !queue.isEmpty, !queue.isDraining else { return }
+        queue.isDraining = true
+        defer { queue.isDraining = false }
+        while let queued = queue.first {
+            guard pipeline.replies.ring.isOpen(queued.slot) else {
+                // It was answered key by key.
+                queue.removeFirst()
+                continue
+            }
+            let id = pipeline.commandID(queued.slot)
+            switch queue.takeResponse() {
+            case nil: return
+            case .failure(let error): recover(queued, id, from: error)
+            case .success(let payload):
+                byteCount -= payload.count
+                if queue.isFirstOutdated {
+                    retry(queued, id)
+                } else {
+                    payload.withUnsafeBytes { deliver($0, of: queued, to: receiver) }
+                }
+            }
+        }
+    }
+
+    private func recover(
+        _ queued: MultiKeyQueue.Command, _ id: CommandID, from error: DatabaseError
+    ) {
+        var queued = queued
+        // Time spent behind the retries of earlier commands does not cost a command its first retry.
+        let hasTime =
+            !queued.isRetried
+            || router.now - pipeline.replies[queued.slot].opened
+                < router.core.tuning.requestDeadline
+        switch error.code {
+        case .staleEpoch where hasTime: break
+        case .refused where queued.method == .snapshotRead: queued.method = .transaction
+        case .tooLarge: queued.method = .perKey
+        case .unknownOutcome where id.traits.readsManyKeys:
+            guard hasTime else {
+                return fail(
+                    queued,
+                    DatabaseError(.unavailable, "the read did not complete in time; try again"))
+            }
+        case .isTable where hasTime:
+            guard let table = error.table, router.core.claimant(table) == .gone else {
+                return fail(queued, error)
+            }
+            // An update can ignore one claim only. The controller is about to release the others.
+            guard queued.droppedTable == .none else { return retryLater(queued) }
+            queued.droppedTable = table
+        default: return fail(queued, error)
+        }
+        retry(queued, id)
+    }
+
+    private func retryLater(_ queued: MultiKeyQueue.Command) {
+        let destination = pipeline.destination(queued.slot, Self.allKeysPart)
+        router.host.schedule(after: .milliseconds(20)) { [weak self] in
+            self?.router.tick()
+            self?.pipeline.respond(
+                destination, DatabaseError(.staleEpoch, DatabaseError.tableIsBeingDropped.message))
+        }
+    }
+
+    private func deliver(
+        _ payload: UnsafeRawBufferPointer, of queued: MultiKeyQueue.Command,
+        to receiver: some ResponseReceiver
+    ) {
+        guard let parts = try? OperationAnswer.found(payload).parts(),
+            parts.count == pipeline.replies[queued.slot].remaining
+        else {
+            return fail(
+                queued,
+                DatabaseError(
+                    .malformed,
+                    "protocol error: the node's response does not cover every requested key"))
+        }
+        queue.removeFirst()
+        for (part, answer) in parts.enumerated() {
+            receiver.receive(pipeline.destination(queued.slot, UInt32(part)), answer)
+        }
+    }
+
+    private func fail(_ queued: MultiKeyQueue.Command, _ error: DatabaseError) {
+        queue.removeFirst()
+        pipeline.replies[queued.slot].remaining = 1
+        pipeline.respond(pipeline.destination(queued.slot, 0), error)
+    }
+}
+
+extension ParsedCommand {
+    fileprivate func keyPositions(_ id: CommandID) -> StrideThrough<Int> {
+        id.definition.spec.keyPositions(in: count)!
+    }
+
+    fileprivate func action(_ id: CommandID, at position: Int) -> RecordUpdate.Action {
+        .value(ValueUpdate(id.traits.isDelete ? .remove : .set(self[position + 1])))
+    }
+}

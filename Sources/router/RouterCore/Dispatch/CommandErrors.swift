@@ -1,0 +1,75 @@
+// Errors that several commands or executors share.
+
+import KVBase
+import RESP
+import RedisCommands
+import ValueCore
+
+extension DatabaseError {
+    static let tableIsBeingDropped = DatabaseError(
+        .overloaded, "a table with that name is still being dropped; try again")
+    static let needsDatabaseZero = DatabaseError(
+        .invalidRequest, "tables exist only in database 0: send SELECT 0 first")
+    static let conversionPending = DatabaseError(
+        .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
+    /// Another router has learned first that the cluster was upgraded, or that `_keys` was merged.
+    static let mapLacksPages = DatabaseError(
+        .unavailable,
+        "the hash is stored in pages, and this router's map was out of date; try again")
+    static let outputBufferFull = DatabaseError(
+        .overloaded, "output buffer limit reached: too many replies of this client are unread")
+    static let valuesTooLarge = DatabaseError(
+        .tooLarge,
+        "reply too large: the values total more than \(ReplyLimits.bytesMax >> 20) MiB; request fewer keys"
+    )
+    static let recordsTooLarge = DatabaseError(
+        .refused,
+        "reply too large: more than \(ReplyLimits.recordsMax) records or"
+            + " \(ReplyLimits.bytesMax >> 20) MiB: read page by page, with KV.LIST or HSCAN")
+    static let needsFormatVersion2 = DatabaseError(
+        .unavailable,
+        "string keys, counters, TTLs and transactions require cluster format version 2: see"
+            + " kvctl upgrade status")
+    static let needsFormatVersion4 = DatabaseError(
+        .unavailable, "this feature requires cluster format version 4: see kvctl upgrade status")
+    static let invalidTableName = DatabaseError(
+        .invalidRequest,
+        "invalid table name: 1 to \(Limits.tableNameBytesMax) printable ASCII characters "
+            + "without space, not starting with _")
+
+    static func refusedInTransaction(_ spec: CommandSpec) -> DatabaseError {
+        DatabaseError(
+            .refused,
+            "\(spec.name.uppercased()) is not allowed within a transaction: send it before"
+                + " MULTI or after EXEC")
+    }
+
+    static let keyspaceMissing = DatabaseError(
+        .unavailable,
+        "string keys are not available yet: their internal table is not in the cluster map; nothing was applied"
+    )
+
+    static let dropInTransaction = DatabaseError(
+        .refused,
+        "a table cannot be dropped within a transaction: send DEL before MULTI or after EXEC")
+
+    static let transactionTooLarge = DatabaseError(
+        .tooLarge,
+        "transaction too large: a transaction has at most \(Limits.atomicOperationsMax)"
+            + " requests and \(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI"
+            + " (redis-py: pipeline(transaction=False))")
+
+    static let cannotWatchTable = DatabaseError(
+        .wrongKind,
+        "WATCH supports only plain keys; for compare-and-set on a table record use"
+            + " KV.PUT table key value IF sequencer")
+
+    static let keepsChanging = DatabaseError(
+        .unavailable,
+        "the keys or tables of the command keep changing concurrently; nothing was applied")
+
+    static func needsLeader(_ feature: String) -> DatabaseError {
+        DatabaseError(
+            .refused, "\(feature) is not supported on a quorum table (CONSISTENCY QUORUM)")
+    }
+}

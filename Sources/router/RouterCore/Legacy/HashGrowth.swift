@@ -1,0 +1,115 @@
+// Converts large inline hashes to tables where they cannot have pages: below format version 6, with
+// `hashes.convert`, or while `_keys` is split.
+
+import KVBase
+
+struct HashGrowth {
+    private enum Stage: Equatable {
+        /// It may yet get a TTL, as cached objects do, and is not converted then.
+        case large(since: Instant)
+        /// A controller makes the table.
+        case asked
+        /// It is not converted before then, and writes do not wait.
+        case refused(until: Instant)
+    }
+
+    private struct Hash {
+        var stage: Stage
+        /// Written to it since it was large.
+        var byteCount = 0
+    }
+
+    /// A large hash is converted after this time, or after `patientBytes` more have been written to it.
+    private static let patience = Nanoseconds.seconds(1)
+    private static let patientBytes = 64 << 10
+    /// Writes to a large hash beyond this many bytes wait for its table.
+    private static let byteCountMax = 256 << 10
+    /// How long a failed conversion is not retried, and how long a hash counts as large.
+    private static let memory = Nanoseconds.seconds(10)
+    private static let hashesMax = 1_000
+
+    private var hashes: [Bytes: Hash] = [:]
+    /// When expired entries were last removed.
+    private var sweptAt = Instant.origin
+    private var lastError: DatabaseError?
+
+    /// An update has left the hash large, and without a deadline. `isNew`: there was none of the name before. True: a
+    /// controller is to be asked for a table.
+    mutating func recordLarge(_ name: Bytes, isNew: Bool, now: Instant) -> Bool {
+        switch hashes[name]?.stage {
+        case .asked: return false
+        case .refused(let end) where now < end: return false
+        case .large(let start) where !isNew:
+            guard now - start >= Self.patience || hashes[name]!.byteCount >= Self.patientBytes
+            else { return false }
+            hashes[name]!.stage = .asked
+            return true
+        case .large, .refused, nil:
+            if hashes[name] != nil || hasRoom(now: now) {
+                hashes[name] = Hash(stage: .large(since: now))
+            }
+            return false
+        }
+    }
+
+    /// Entries are not evicted early, since among many hashes none would then stay long enough to be converted.
+    private mutating func hasRoom(now: Instant) -> Bool {
+        if hashes.count >= Self.hashesMax, now - sweptAt >= Self.patience {
+            sweptAt = now
+            hashes = hashes.filter { _, hash in
+                switch hash.stage {
+                case .large(let start): now - start <= Self.memory
+                case .asked: true
+                case .refused(let end): now < end
+                }
+            }
+        }
+        return hashes.count < Self.hashesMax
+    }
+
+    /// Records the result of a conversion. Returns true for an error that differs from the last one.
+    mutating func end(_ name: Bytes, _ error: DatabaseError?, now: Instant) -> Bool {
+        hashes[name] = error.map { _ in Hash(stage: .refused(until: now + Self.memory)) }
+        defer { lastError = error }
+        return error != nil && error != lastError
+    }
+
+    /// Whether `byteCount` more bytes can be written to the hash before it is a table.
+    mutating func admits(_ byteCount: Int, to name: UnsafeRawBufferPointer, now: Instant) -> Bool {
+        guard !hashes.isEmpty, let hash = hashes[Bytes(name)] else { return true }
+        switch hash.stage {
+        case .refused: return true
+        case .large(let start) where now - start > Self.memory:
+            // It may have been deleted since.
+            hashes[Bytes(name)] = nil
+            return true
+        case .large, .asked:
+            hashes[Bytes(name)]!.byteCount += byteCount
+            return hash.byteCount + byteCount <= Self.byteCountMax
+        }
+    }
+}
+
+extension Router {
+    /// An update has left an inline hash large, or made it so: it becomes a table if it stays
+    /// large. No command waits for that.
+    func recordLargeHash(_ name: Bytes, isNew: Bool) {
+        // The response may predate the hash's conversion.
+        let canGrow = name.withUnsafeBytes {
+            Limits.isValidTableName($0) && core.map.clientTable(named: $0) == nil
+        }
+        if canGrow, growth.recordLarge(name, isNew: isNew, now: now) { grow(name) {} }
+    }
+
+    /// Converts an inline hash to a table. `then` runs whether or not that succeeds.
+    func grow(_ name: Bytes, _ then: @escaping () -> Void) {
+        ensureTable(name, isHash: true) { [unowned self] error in
+            // A hash that was deleted meanwhile may be converted if it is created again.
+            let error = error?.code == .tableNotFound ? nil : error
+            if growth.end(name, error, now: now), let error {
+                host.log(.hashNotConverted(error))
+            }
+            then()
+        }
+    }
+}

@@ -1,0 +1,312 @@
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+import WireProtocol
+
+/// Executes commands on a hash that is packed into the record of its key, as one operation that each replica evaluates.
+/// If the hash has become a table, `CommandReplay` runs the command again.
+///
+/// Below format version 6 this is the only path for hashes that are not tables. Later it still serves database 0 under
+/// `hashes.convert` or with a split `_keys`, transactions that are planned instead of evaluated, and the first read of
+/// a `KV.` command. It also writes the reply to a DEL of one key. `EvaluationPolicy` decides.
+final class InlineHashExecutor {
+    /// The bytes of commands that one client may have in flight. Those of several clients, plus what `HashGrowth` admits,
+    /// must fit into a record.
+    private static let burstBytesMax = 128 << 10
+
+    private static let commandTooLong = DatabaseError(
+        .tooLarge,
+        "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
+            + " fewer fields at once")
+
+    private let router: Router
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let collector: ReplyCollector
+    private let replay: CommandReplay
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
+        _ collector: ReplyCollector, _ replay: CommandReplay
+    ) {
+        router = pipeline.router
+        (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
+        (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
+        (self.collector, self.replay) = (collector, replay)
+    }
+
+    // MARK: Reads
+
+    func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
+    {
+        // The key of a record may be too long for the request. All fields are read then.
+        let fits = id.traits.target != .records || command[2].count < Limits.valueBytesMax / 2
+        try read(fits ? request.positions : nil, isQuorum: request.isQuorum, command, id)
+    }
+
+    func scan(_ request: ScanRequest, _ command: ParsedCommand, _ id: CommandID)
+        throws(DatabaseError)
+    {
+        let isQuorum =
+            if case .range(let range) = request.selection { range.isQuorum } else { false }
+        try read(nil, isQuorum: isQuorum, command, id)
+    }
+
+    /// `positions`: nil for all fields.
+    private func read(
+        _ positions: Range<Int>?, isQuorum: Bool, _ command: ParsedCommand, _ id: CommandID
+    ) throws(DatabaseError) {
+        guard let route = keyspace.keyRoute(command[1]) else {
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+            let read = try Read(command, id)
+            return pipeline.reply { write(read, command, id, InlineFields(), .zero, &$0) }
+        }
+        if id.traits.target != .records { try checkLength(command) }
+        // It starts over if the hash has pages, so it runs alone.
+        let runsAlone = id.traits.target == .records && evaluation.takesHashes
+        if runsAlone {
+            guard pipeline.replies.ring.isEmpty else {
+                return pipeline.postpone(command, .waitingForEarlier)
+            }
+            pipeline.postpone(command, .working)
+        }
+        let destination = replay.open(command, id)
+        if runsAlone { pipeline.replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
+        var flags: OperationFlags = isQuorum ? .quorumRead : []
+        if transaction.isPlanning, router.level >= .multiKeyOperations {
+            flags.insert(.abortsOnError)
+        }
+        var names = ByteWriter()
+        if let positions { names.write(list: positions) { $0.write(command[$1]) } }
+        names.bytes.withUnsafeBytes {
+            sender.submit(.look, flags, nil, route, command[1], $0, destination)
+        }
+    }
+
+    // MARK: Writes
+
+    func update(
+        _ fields: [FieldUpdate], if condition: UpdateOptions = [], _ command: ParsedCommand,
+        _ id: CommandID
+    ) throws(DatabaseError) {
+        let (name, createsHash) = (command[1], id.traits.createsHash)
+        guard let route = keyspace.keyRoute(name) else {
+            if createsHash { return tableWaiter.awaitKeyspace(command) }
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+            return try collector.replyMissing(command, id, count: fields.count)
+        }
+        let canBeTable = createsHash && evaluation.convertsToFit && Limits.isValidTableName(name)
+        // An estimate of the encoded size. All updates of a transaction must fit together.
+        let byteCount = command.byteCount - name.count + 8 * fields.count
+        let before = canBeTable ? transaction.updateBytes(of: name) : 0
+        guard before + byteCount <= Limits.valueBytesMax else {
+            if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
+                return tableWaiter.awaitOwnTable(command)
+            }
+            guard let failure = transaction.evaluationFailure else { throw Self.commandTooLong }
+            // The leader would have taken the command, so the rest must not commit without it.
+            return pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
+        }
+        if createsHash {
+            if !transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
+                return pipeline.postpone(command, .waitingForEarlier)
+            }
+            if evaluation.convertsByGrowth, !pipeline.isHashFound,
+                !router.growth.admits(command.byteCount, to: name, now: router.now)
+            {
+                return tableWaiter.awaitGrowth(command)
+            }
+        }
+        sender.submit(
+            RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
+    }
+
+    /// Writes a record without converting the hash. Each field has the sequencer of the whole hash.
+    func changeRecord(
+        _ change: ValueUpdate.Change, if expected: Sequencer?, acks: WriteAcks? = nil,
+        _ command: ParsedCommand, _ id: CommandID
+    ) throws(DatabaseError) {
+        guard var route = keyspace.keyRoute(command[1]) else { throw .keyspaceMissing }
+        try checkLength(command)
+        let destination = replay.open(command, id)
+        if acks == .all { route.acks = .all }
+        if acks != nil { pipeline.replies[destination.slot].tally = RecordDetail.level.rawValue }
+        let presence: UpdateOptions = expected.map { $0 == .zero ? .ifAbsent : .ifPresent } ?? []
+        sender.submit(
+            RecordUpdate(.fields([FieldUpdate(command[2], ValueUpdate(change, nil, presence))])),
+            route, command[1], destination, expected: expected == .zero ? nil : expected)
+    }
+
+    private func checkLength(_ command: ParsedCommand) throws(DatabaseError) {
+        if command.byteCount - command[1].count > Limits.valueBytesMax { throw Self.commandTooLong }
+    }
+
+    // MARK: Responses
+
+    /// For every slot that `CommandReplay.open` has opened.
+    func receive(_ slot: UInt32, _ id: CommandID, _ answer: OperationAnswer) {
+        let isRead = id.traits.scansHash || id.traits.operationClass == .get
+        let error = answer.databaseError
+        if let table = isRead ? answer.claimant : error?.table {
+            return replay.schedule(slot, on: table)
+        }
+        if pipeline.replies[slot].tally == RecordDetail.runsAlone.rawValue,
+            (try? answer.storedValue())?.kind == .pagedHash
+        {
+            return pipeline.restartAsProgram()
+        }
+        do throws(DatabaseError) {
+            if let error { throw error }
+            // A write has been applied, so its reply is sent in any case.
+            if isRead || id.traits.returnsValues, !pipeline.admitsValue(of: answer.payload.count),
+                isRead
+            {
+                throw .outputBufferFull
+            }
+            guard isRead else { return try finishWrite(slot, id, answer) }
+            let fields = try answer.hashFields()
+            try replay.withCommand(of: slot) { (command) throws(DatabaseError) in
+                let read = try Read(command, id)
+                try admitReply(to: read, command, id, fields)
+                end(slot, id) { write(read, command, id, fields, answer.sequencer, &$0) }
+            }
+        } catch {
+            let isStale = error.code == .hasPages && !evaluation.convertsHashes
+            let error = isStale ? .mapLacksPages : error
+            end(slot, id, error) { $0.error(error) }
+        }
+    }
+
+    private func finishWrite(_ slot: UInt32, _ id: CommandID, _ answer: OperationAnswer)
+        throws(DatabaseError)
+    {
+        let (hash, fields) = try answer.fieldAnswers()
+        let target = id.traits.target
+        if target == .records, !fields[0].answer.isMet {
+            throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
+        }
+        if hash.isLarge, target != .records, evaluation.convertsByGrowth {
+            try replay.withCommand(of: slot) {
+                router.recordLargeHash($0.bytes(1), isNew: !hash.existed)
+            }
+        }
+        var format = id.definition.reply
+        if case .parameterized = format {
+            try replay.withCommand(of: slot) { (command) throws(DatabaseError) in
+                format = try format.bound(to: command)
+            }
+        }
+        let reportsLevel =
+            target == .records && pipeline.replies[slot].tally == RecordDetail.level.rawValue
+        end(slot, id) { writer in
+            format.write(count: target == .keys ? 1 : fields.count, into: &writer) { index in
+                guard target != .keys else { return StoreResult(hash, value: nil) }
+                var result = StoreResult(fields[index].answer, value: fields[index].value)
+                result.isApplied = result.isApplied && hash.isMet
+                result.sequencer = answer.sequencer
+                if reportsLevel { result.acks = answer.holders }
+                return result
+            }
+        }
+    }
+
+    /// A reply that can repeat fields may be much larger than the hash, so it is measured before it is built.
+    private func admitReply(
+        to read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields
+    ) throws(DatabaseError) {
+        var (byteCount, elements) = (0, 0)
+        switch read {
+        case .get(let request, let format):
+            guard case .each = format, id.traits.projection!.hasValue else { return }
+            elements = request.positions.count
+            for position in request.positions {
+                byteCount += fields[command[position]]?.content.count ?? 0
+            }
+        case .scan(let request):
+            guard case .sample(let count, let hasValues) = request.selection, count < 0,
+                !fields.all.isEmpty
+            else { return }
+            // The expected size. `sample` checks the actual one.
+            elements = -count
+            let total = fields.all.reduce(0) {
+                $0 + $1.name.count + (hasValues ? $1.value.content.count : 0)
+            }
+            byteCount = elements * total / fields.all.count
+        }
+        guard byteCount <= ReplyLimits.bytesMax else { throw .valuesTooLarge }
+        // An element has at least 6 bytes of framing.
+        guard pipeline.admitsValue(of: byteCount + 6 * elements) else { throw .outputBufferFull }
+    }
+
+    private func write(
+        _ read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields,
+        _ sequencer: Sequencer, _ writer: inout RESPWriter
+    ) {
+        switch read {
+        case .get(let request, let format):
+            format.write(count: request.positions.count, into: &writer) { index in
+                let field = command[request.positions.lowerBound + index]
+                var result = StoreResult(found: fields[field])
+                result.sequencer = sequencer
+                // The leader has responded.
+                if request.stalenessMax != nil { result.staleness = .zero }
+                if id.traits.projection == .expiry { result.now = router.host.clusterTime }
+                return result
+            }
+        case .scan(let request):
+            request.writeReply(fields: fields.all, sequencer: sequencer, into: &writer) {
+                (count) throws(DatabaseError) in
+                try sample(count, of: fields.all.map(ListedRecord.init))
+            }
+        }
+    }
+
+    /// Draws from the fields of an inline hash.
+    private func sample(_ count: Int, of fields: [ListedRecord]) throws(DatabaseError)
+        -> [ListedRecord]
+    {
+        var sample = RecordSample(
+            count, of: [], nil, hasValues: true, limit: ReplyLimits.recordsMax, &router.generator)
+        let chosen = sample.receive(fields, &router.generator)!
+        guard chosen.byteCount <= ReplyLimits.bytesMax else { throw ScanExecutor.sampleTooLarge }
+        return chosen
+    }
+
+    private func end(
+        _ slot: UInt32, _ id: CommandID, _ error: DatabaseError? = nil,
+        _ body: (inout RESPWriter) -> Void
+    ) {
+        pipeline.count(id.traits.operationClass, error?.code, slot: slot)
+        pipeline.finish(slot, body)
+        // The replay of a later command may have waited for this one.
+        if replay.isPending { pipeline.markResumable() }
+    }
+}
+
+/// The request of a read, parsed again to write its reply.
+private enum Read {
+    case get(GetRequest, ReplyFormat)
+    case scan(ScanRequest)
+
+    init(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
+        switch id.definition.body {
+        case .store(.get(_, let parse)):
+            self = try .get(parse(command), id.definition.reply.bound(to: command))
+        case .store(.scan(let parse)): self = try .scan(parse(command))
+        default: preconditionFailure("internal error: \(id.spec.name) is not a read")
+        }
+    }
+}
+
+extension ListedRecord {
+    fileprivate init(_ field: InlineHash.Field) {
+        self.init(key: Bytes(field.name), value: Bytes(field.value.content), sequencer: .zero)
+    }
+}

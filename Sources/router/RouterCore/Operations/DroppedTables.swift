@@ -1,0 +1,107 @@
+import KVBase
+import RedisCommands
+import ShardCore
+
+/// Answers operations whose table was dropped while they were in flight.
+///
+/// The router may learn of the drop long after the name was reused. So a record is reported missing only if the name is
+/// still free. One lookup serves all operations on the table, since they began before it.
+final class DroppedTables {
+    /// A retried write recreates the table, and a retried read finds what has the name now.
+    static let tryAgain = DatabaseError(
+        .overloaded, "the table was dropped; nothing applied")
+
+    private let router: Router
+    private let keyspace: Keyspace
+    private let pipeline: Pipeline
+    private let sender: OperationSender
+
+    /// Operations that wait to learn whether the table's name is free. The first receives the lookup.
+    @exclusivity(unchecked) private var waiting: [TableID: [Destination]] = [:]
+    /// Takes the place of an empty response if the operation belongs to the running scan.
+    @exclusivity(unchecked) private var continueScan: (() -> Void)?
+
+    init(_ keyspace: Keyspace, _ pipeline: Pipeline, _ sender: OperationSender) {
+        router = pipeline.router
+        (self.keyspace, self.pipeline, self.sender) = (keyspace, pipeline, sender)
+    }
+
+    var isEmpty: Bool { waiting.isEmpty }
+
+    func tableWasDropped(_ destination: Destination) {
+        if let table = table(lookedUpBy: destination) { return resolve(table, isUnused: false) }
+        let traits = pipeline.commandID(destination.slot).traits
+        guard traits.operationClass == .get || traits.isDelete && traits.target == .fields else {
+            return pipeline.respond(destination, Self.tryAgain)
+        }
+        reportMissingIfNameIsFree(destination)
+    }
+
+    /// Precondition: the table of the slot's last operation has left the map.
+    func reportMissingIfNameIsFree(_ destination: Destination, continuingScan: (() -> Void)? = nil)
+    {
+        if let continuingScan { continueScan = continuingScan }
+        let slot = pipeline.replies[destination.slot]
+        guard waiting[slot.table] == nil else { return waiting[slot.table]!.append(destination) }
+        guard let name = router.core.formerName(of: slot.table) else {
+            return pipeline.respond(destination, Self.tryAgain)
+        }
+        waiting[slot.table] = [destination]
+        router.ask(about: slot.table) { [weak self] error in
+            guard let self, pipeline.isWaiting(for: destination) else { return }
+            guard error == nil else { return resolve(slot.table, isUnused: false) }
+            name.withUnsafeBytes { lookUp($0, slot, destination) }
+        }
+    }
+
+    private func lookUp(
+        _ name: UnsafeRawBufferPointer, _ slot: ReplyRing.Slot, _ destination: Destination
+    ) {
+        guard router.core.map.table(named: name) == nil else {
+            return resolve(slot.table, isUnused: false)
+        }
+        guard let route = keyspace.keyRoute(name) else {
+            return resolve(slot.table, isUnused: true)
+        }
+        sender.look(at: name, route, .metadata, destination)
+        // Other parts of the command may still have to find their table through the slot.
+        if pipeline.isWaiting(for: destination) {
+            pipeline.replies.recordDestination(slot.table, slot.shard, in: destination.slot)
+        }
+    }
+
+    /// False unless the response is that of a lookup.
+    func receiveLookup(_ destination: Destination, _ answer: OperationAnswer) -> Bool {
+        guard !isEmpty, let table = table(lookedUpBy: destination) else { return false }
+        let isMissing = !answer.isFound && !mayHaveFreedName(after: destination.slot)
+        resolve(table, isUnused: answer.error == nil && (isMissing || answer.claimant == table))
+        return true
+    }
+
+    /// Later commands have run meanwhile, and an earlier one must not see their effects.
+    private func mayHaveFreedName(after slot: UInt32) -> Bool {
+        let names = router.core.map.table(of: keyspace.database)
+        return (Int(slot &- pipeline.replies.ring.head) + 1..<pipeline.replies.ring.count).contains
+        { offset in
+            let later = pipeline.replies.ring.head &+ UInt32(offset)
+            return pipeline.replies[later].table == names?.table.id
+                && pipeline.commandID(later).traits.operationClass != .get
+        }
+    }
+
+    private func table(lookedUpBy destination: Destination) -> TableID? {
+        waiting.first { $0.value[0] == destination }?.key
+    }
+
+    private func resolve(_ table: TableID, isUnused: Bool) {
+        for destination in waiting.removeValue(forKey: table) ?? [] {
+            if !isUnused {
+                pipeline.respond(destination, Self.tryAgain)
+            } else if destination.slot == pipeline.scanSlot {
+                continueScan?()
+            } else {
+                pipeline.respond(destination, .nothing)
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+// One operation's answer on its way to the client.
+
+import KVBase
+import RedisCommands
+import ShardCore
+import ValueCore
+import WireProtocol
+
+/// What a node answered to one operation. Valid as long as the frame it lies in.
+struct OperationAnswer {
+    var error: ErrorCode?
+    var flags: ResponseFlags
+    var sequencer: Sequencer
+    var payload: UnsafeRawBufferPointer
+
+    init(
+        error: ErrorCode?, flags: ResponseFlags, sequencer: Sequencer,
+        payload: UnsafeRawBufferPointer
+    ) {
+        self.error = error
+        self.flags = flags
+        self.sequencer = sequencer
+        self.payload = payload
+    }
+
+    init(_ response: Response) {
+        self.init(
+            error: response.error, flags: response.flags, sequencer: response.sequencer,
+            payload: response.payload)
+    }
+
+    /// There is no record.
+    static var nothing: OperationAnswer {
+        OperationAnswer(
+            error: nil, flags: [], sequencer: .zero,
+            payload: UnsafeRawBufferPointer(start: nil, count: 0))
+    }
+
+    /// A record exists, and only `payload` is known of it.
+    static func found(_ payload: UnsafeRawBufferPointer) -> OperationAnswer {
+        OperationAnswer(error: nil, flags: .found, sequencer: .zero, payload: payload)
+    }
+
+    var isFound: Bool { flags.contains(.found) }
+    /// The replicas that have a successful write.
+    var holders: WriteAcks { flags.holders }
+
+    /// How old the state may be that a read was answered with, and the value. A leader's answer does not say it: when
+    /// the command came, nothing newer had been acknowledged.
+    var agedValue: (age: Nanoseconds, value: UnsafeRawBufferPointer) {
+        guard flags.contains(.aged), payload.count >= 8 else { return (.zero, payload) }
+        return (
+            Nanoseconds(UInt64(littleEndian: payload.loadUnaligned(as: UInt64.self))),
+            UnsafeRawBufferPointer(rebasing: payload[8...])
+        )
+    }
+
+    /// `look` read a record that is not a string: a hash, a collection, or the claim of a table.
+    var isOfOtherType: Bool {
+        isFound && payload.first.map { $0 & StoredValue.kindBits != 0 } ?? false
+    }
+
+    /// The table that claims the name of which `look` read the record, or that stood in the way of an update.
+    var claimant: TableID? {
+        error == .isTable ? databaseError?.table : isOfOtherType ? try? storedValue()?.table() : nil
+    }
+
+    /// What a `look` found.
+    func storedValue() throws(DatabaseError) -> StoredValue? {
+        guard isFound else { return nil }
+        var reader = ByteReader(payload)
+        return try StoredValue(
+            flags: try reader.readUInt8(), try reader.readRaw(reader.remaining))
+    }
+
+    /// Throws `.wrongKind` for a string.
+    func hashFields() throws(DatabaseError) -> InlineFields {
+        // The node has left out the fields that have expired by its clock.
+        try InlineFields(of: storedValue(), at: Timestamp(milliseconds: 0))
+    }
+
+    /// What an update did to an inline hash and to each of the fields that it named, with the
+    /// values that it answers.
+    func fieldAnswers() throws(DatabaseError) -> (
+        hash: ValueAnswer, fields: [(answer: ValueAnswer, value: UnsafeRawBufferPointer?)]
+    ) {
+        var reader = ByteReader(payload)
+        let (hash, _) = try ValueAnswer.read(&reader)
+        let fields = try reader.readList(elementBytesMin: 2) { (reader) throws(DatabaseError) in
+            try ValueAnswer.read(&reader)
+        }
+        return (hash, fields)
+    }
+
+    /// What an update did to its record, and the value that it answers.
+    func updateAnswer() throws(DatabaseError) -> (
+        answer: ValueAnswer, value: UnsafeRawBufferPointer?
+    ) {
+        var reader = ByteReader(payload)
+        return try ValueAnswer.read(&reader)
+    }
+
+    /// Returns the responses to a transaction's operations, in their order.
+    func parts() throws(DatabaseError) -> [OperationAnswer] {
+        var reader = ByteReader(payload)
+        // A replica that has one operation of a transaction has all of them.
+        let holders = flags.intersection(.byAll)
+        return try reader.readList(elementBytesMin: 6 + Sequencer.byteCount) {
+            (reader) throws(DatabaseError) in
+            let code = try reader.readUInt8()
+            guard code == 0 || ErrorCode(rawValue: code) != nil else {
+                throw DatabaseError(.malformed, "error code \(code)")
+            }
+            return OperationAnswer(
+                error: ErrorCode(rawValue: code),
+                flags: ResponseFlags(rawValue: try reader.readUInt8()).union(holders),
+                sequencer: try reader.readSequencer(), payload: try reader.readSlice())
+        }
+    }
+
+    /// The error with its message; nil when the operation succeeded.
+    var databaseError: DatabaseError? {
+        guard let error else { return nil }
+        if error == .conditionFailed { return .conditionFailed(found: sequencer) }
+        return DatabaseError(error, String(decoding: payload, as: UTF8.self))
+    }
+}

@@ -1,0 +1,281 @@
+import KVBase
+import QuorumCore
+import RESP
+import RedisCommands
+import ShardCore
+import ValueCore
+import WireProtocol
+
+/// Passes a response to the executor that waits for it, after checking the type of the key that it read.
+final class ResponseHandler: PipelineDelegate {
+    private let router: Router
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let tableWaiter: TableWaiter
+    private let droppedTables: DroppedTables
+    private let collector: ReplyCollector
+    private let replay: CommandReplay
+    private let scans: ScanExecutor
+    private let multiKey: MultiKeyExecutor
+    private let inlineHashes: InlineHashExecutor
+    private let standalone: StandaloneProgram
+    private let evaluator: TransactionEvaluator
+    private let programs: ProgramExecutor
+    private let exchange: ExchangeExecutor
+    private let dividedBlock: DividedBlockExecutor
+    private let transactions: TransactionExecutor
+
+    /// A write was acknowledged while only the leader had it, so it may be lost.
+    private(set) var hasUnconfirmedWrite = false
+
+    init(
+        _ transaction: ClientTransaction, _ pipeline: Pipeline, _ usage: UsageRecorder,
+        _ tableWaiter: TableWaiter, _ droppedTables: DroppedTables, _ collector: ReplyCollector,
+        _ replay: CommandReplay, _ scans: ScanExecutor, _ multiKey: MultiKeyExecutor,
+        _ inlineHashes: InlineHashExecutor, _ standalone: StandaloneProgram,
+        _ evaluator: TransactionEvaluator, _ programs: ProgramExecutor,
+        _ exchange: ExchangeExecutor, _ dividedBlock: DividedBlockExecutor,
+        _ transactions: TransactionExecutor
+    ) {
+        router = pipeline.router
+        (self.transaction, self.pipeline, self.usage) = (transaction, pipeline, usage)
+        (self.tableWaiter, self.droppedTables) = (tableWaiter, droppedTables)
+        (self.collector, self.replay, self.scans) = (collector, replay, scans)
+        (self.multiKey, self.inlineHashes, self.standalone) = (multiKey, inlineHashes, standalone)
+        (self.evaluator, self.programs, self.exchange) = (evaluator, programs, exchange)
+        (self.dividedBlock, self.transactions) = (dividedBlock, transactions)
+        pipeline.delegate = self
+    }
+
+    /// Accounts for a node's response, and then handles it.
+    func receiveFromNode(_ destination: Destination, _ answer: OperationAnswer) {
+        invariant(destination.client == pipeline.client)
+        guard pipeline.isWaiting(for: destination) else { return }
+        if dividedBlock.isWaiting(for: destination) {
+            dividedBlock.attributeResponse(to: destination)
+        }
+        usage.charge(sent: answer.payload.count, destination)
+        if answer.holders == .leader { hasUnconfirmedWrite = true }
+        receive(destination, answer)
+    }
+
+    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+        // A scan that failed leaves pages in flight.
+        guard pipeline.isWaiting(for: destination) else { return }
+        if programs.isWaiting(for: destination) { return programs.receive(destination, answer) }
+        if evaluator.isWaiting(for: destination) {
+            return evaluator.receive(destination, answer, to: self)
+        }
+        if standalone.isWaiting(for: destination) { return standalone.receive(destination, answer) }
+        if multiKey.isWaiting(for: destination) {
+            return multiKey.receive(destination, answer, to: self)
+        }
+        if droppedTables.receiveLookup(destination, answer) { return }
+        let slot = pipeline.replies[destination.slot]
+        let id = CommandID(rawValue: slot.kind)
+        if slot.isKept { return inlineHashes.receive(destination.slot, id, answer) }
+        if answer.error == .isTable, let table = answer.claimant,
+            replay.hasOvertakenDrop(of: table, destination.slot)
+        {
+            return receive(destination, .tableIsBeingDropped)
+        }
+        guard let rules = id.traits.typeRules, answer.isOfOtherType else {
+            return deliver(destination, id, answer)
+        }
+        guard let table = answer.claimant else {
+            return apply(rules.inlineHash, destination, id, answer)
+        }
+        receiveClaim(of: table, rules.table, destination, id, answer)
+    }
+
+    /// Takes an error of the router itself as the response.
+    func receive(_ destination: Destination, _ error: DatabaseError) {
+        if error.code == .tableNotFound, pipeline.isWaiting(for: destination),
+            !programs.isWaiting(for: destination), !evaluator.isWaiting(for: destination)
+        {
+            return droppedTables.tableWasDropped(destination)
+        }
+        Bytes(error.message.utf8).withUnsafeBytes {
+            receive(
+                destination,
+                OperationAnswer(error: error.code, flags: [], sequencer: .zero, payload: $0))
+        }
+    }
+
+    private func receiveClaim(
+        of table: TableID, _ rule: CommandTraits.TypeRule, _ destination: Destination,
+        _ id: CommandID, _ answer: OperationAnswer
+    ) {
+        switch (router.core.claimant(table), id.traits.handler) {
+        case (.table, .nameLookup), (.unknown, .nameLookup): deliver(destination, id, answer)
+        case (.table, _) where replay.hasOvertakenDrop(of: table, destination.slot):
+            receive(destination, .tableIsBeingDropped)
+        case (.table, .watch): receive(destination, .cannotWatchTable)
+        case (.table, _): apply(rule, destination, id, answer)
+        // A condition that the key is missing would fail until the claim is released.
+        case (.gone, .exchange): receive(destination, .tableIsBeingDropped)
+        // Releasing the claim counts as a change: until then the node cannot certify that the key is missing.
+        case (.gone, .watch):
+            var unknown = OperationAnswer.nothing
+            unknown.sequencer = WatchedKey.neverMatches
+            deliver(destination, id, unknown)
+        case (.gone, _): deliver(destination, id, .nothing)
+        case (.unknown, _):
+            let record = Bytes(answer.payload)
+            router.ask(about: table) { [weak self] error in
+                guard let self else { return }
+                if let error { return receive(destination, error) }
+                record.withUnsafeBytes { bytes in
+                    var again = answer
+                    again.payload = bytes
+                    self.receive(destination, again)
+                }
+            }
+        }
+    }
+
+    private func apply(
+        _ rule: CommandTraits.TypeRule, _ destination: Destination, _ id: CommandID,
+        _ answer: OperationAnswer
+    ) {
+        switch rule {
+        case .accept: deliver(destination, id, answer)
+        case .treatAsMissing: deliver(destination, id, .nothing)
+        case .reject: receive(destination, .wrongKind)
+        case .rejectTable: receive(destination, .keyIsTable)
+        }
+    }
+
+    private func deliver(_ destination: Destination, _ id: CommandID, _ answer: OperationAnswer) {
+        switch id.traits.handler {
+        case .collector:
+            collector.receive(destination, id, answer)
+            if id.traits.isMultiKey { multiKey.drain(to: self) }
+        case .watch:
+            if answer.error == nil {
+                transaction.recordWatch(Int(destination.part), answer.sequencer)
+            }
+            collector.receive(destination, id, answer)
+        case .scan: scans.receive(destination, answer)
+        case .exchange: exchange.receive(destination, answer)
+        case .transaction where dividedBlock.isWaiting(for: destination):
+            dividedBlock.receive(destination, answer, to: self)
+        case .transaction: transactions.receive(answer, to: self)
+        case .nameLookup: tableWaiter.nameLookupDidEnd(destination.slot, answer)
+        // The response to a wait that was cancelled.
+        case .program: break
+        }
+    }
+
+    // MARK: Quorum tables
+
+    func receive(_ ending: QuorumEffects.Ending) {
+        let destination = ending.destination
+        guard pipeline.isWaiting(for: destination) else { return }
+        if let code = ending.result.code {
+            router.observe(code, took: router.now - ending.submitted)
+        }
+        switch ending.result {
+        case .found(let record):
+            guard let record, let newest = record.values.last else {
+                return receiveFromNode(destination, .nothing)
+            }
+            let traits = pipeline.commandID(destination.slot).traits
+            if traits.target == .records,
+                pipeline.replies[destination.slot].tally == RecordDetail.conflicts.rawValue
+            {
+                let context = ReadContext(record.marks, of: ending.key, in: ending.table)
+                return replyWithConflicts(record, context, destination)
+            }
+            // A stored value is read only for its expiry time: flags 0 say that it has none.
+            receiveQuorumValue(
+                destination, .found, newest.sequencer,
+                traits.payload == .storedValue ? [0] : newest.bytes)
+        case .written(let sequencer, let hadValue):
+            receiveQuorumValue(destination, hadValue ? .found : [], sequencer, [])
+        case .listed(let entries, let end):
+            guard let page = scans.walk?.page(of: entries, end: end) else { return }
+            usage.charge(sent: page.records.byteCount, destination, isQuorum: true)
+            scans.receive(destination, page)
+        case .failed(let error): receive(destination, error)
+        }
+    }
+
+    private func replyWithConflicts(
+        _ record: QuorumRecord, _ context: ReadContext, _ destination: Destination
+    ) {
+        var values: [Bytes] = []
+        for value in record.values where !values.contains(value.bytes) {
+            values.append(value.bytes)
+        }
+        let byteCount = values.reduce(0) { $0 + $1.count }
+        guard pipeline.admitsValue(of: byteCount) else {
+            return receive(destination, .outputBufferFull)
+        }
+        usage.charge(sent: byteCount, destination, isQuorum: true)
+        pipeline.complete(destination.slot, as: .get) {
+            RecordCommands.writeConflicts(values, context, into: &$0)
+        }
+    }
+
+    private func receiveQuorumValue(
+        _ destination: Destination, _ flags: ResponseFlags, _ sequencer: Sequencer, _ payload: Bytes
+    ) {
+        payload.withUnsafeBytes {
+            receiveFromNode(
+                destination,
+                OperationAnswer(error: nil, flags: flags, sequencer: sequencer, payload: $0))
+        }
+    }
+
+    // MARK: PipelineDelegate
+
+    func pipelineWillDropSlots() {
+        invariant(
+            !dividedBlock.isWaiting(for: pipeline.destination(pipeline.replies.ring.head, 0)),
+            "a part may have been applied")
+        collector.reset()
+        exchange.reset()
+        programs.reset()
+        evaluator.reset()
+        standalone.reset()
+    }
+
+    func pipelineDidFinishScan() { scans.reset() }
+
+    func pipelineWillClose() { programs.stopBlocking() }
+}
+
+extension Router {
+    /// The error that the client gets for a response, if any.
+    func clientError(of id: CommandID, _ answer: OperationAnswer) -> DatabaseError? {
+        guard let error = answer.databaseError else { return nil }
+        switch error.code {
+        // A field has only the condition of `put(ifAbsent:)`, whose failure is a result.
+        case .conditionFailed where id.traits.target == .fields: return nil
+        case .isTable:
+            // Outside transactions, `RequestRouter` handles the claims of dropped tables.
+            if let table = error.table, core.claimant(table) != .table {
+                return .tableIsBeingDropped
+            }
+            guard id.traits.deletesKeys else { return .keyIsTable }
+            return DatabaseError(
+                .overloaded,
+                "a table of that name was created concurrently; nothing was deleted from it")
+        default: return error
+        }
+    }
+}
+
+extension QuorumEffects.Result {
+    /// The histogram that records its latency; nil for an error.
+    fileprivate var code: OperationCode? {
+        switch self {
+        case .found: .get
+        case .written: .put
+        case .listed: .list
+        case .failed: nil
+        }
+    }
+}

@@ -1,0 +1,198 @@
+// Enforces one router's shares of the quotas, and measures its demand.
+
+import KVBase
+import ShardCore
+
+enum QuotaCharge: Hashable, Sendable {
+    /// It also reserves bytes for its response.
+    case request(bytes: Int)
+    /// A key after the first of a multi-key request. It counts as a request, but has no response of its own.
+    case additionalKey
+    case response(bytes: Int)
+}
+
+/// Shares do not expire: without a controller, the last ones still apply.
+public struct QuotaLimiter: Sendable {
+    enum Admission: Equatable, Sendable {
+        case run
+        /// Ask again once the connection has all its earlier replies.
+        case delay
+        case refuse(DatabaseError)
+    }
+
+    /// Totals since the router learned of the quota.
+    public struct Statistics: Sendable {
+        public var share: QuotaShare
+        public var used: QuotaAmounts
+        public var refused: QuotaAmounts
+    }
+
+    private struct Entry {
+        let subject: QuotaSubject
+        var requests: QuotaBucket
+        var bytes: QuotaBucket
+        var expected = ExpectedResponses()
+        var used = QuotaAmounts()
+        var refused = QuotaAmounts()
+        /// The two totals at the last report.
+        var reported = (used: QuotaAmounts(), refused: QuotaAmounts())
+
+        var isExhausted: Bool { requests.isExhausted || bytes.isExhausted }
+        var isFullyReserved: Bool { bytes.wouldBeExhausted(by: expected.bytes) }
+        var mayRestrict: Bool { isExhausted || isFullyReserved }
+
+        subscript(resource: QuotaResource) -> QuotaBucket {
+            get { resource == .requests ? requests : bytes }
+            set { if resource == .requests { requests = newValue } else { bytes = newValue } }
+        }
+
+        mutating func refill(now: Instant) {
+            requests.refill(now: now)
+            bytes.refill(now: now)
+        }
+
+        mutating func charge(_ charge: QuotaCharge, now: Instant) {
+            let cost: QuotaAmounts
+            switch charge {
+            case .request(let count):
+                cost = QuotaAmounts(requests: 1, bytes: UInt64(count))
+                expected.didSend(bytes: cost.bytes)
+            case .additionalKey: cost = QuotaAmounts(requests: 1)
+            case .response(let count):
+                cost = QuotaAmounts(bytes: UInt64(count))
+                expected.didReceive(bytes: cost.bytes)
+            }
+            used.requests += cost.requests
+            used.bytes += cost.bytes
+            requests.charge(cost.requests, now: now)
+            bytes.charge(cost.bytes, now: now)
+        }
+    }
+
+    private var entries: [Entry] = []
+    /// Indexes into `entries`, for look-up only. One for each kind, so that a kind without quotas costs no hashing.
+    private var users: [String: Int] = [:]
+    private var tables: [String: Int] = [:]
+    private var reportedAt = Instant.origin
+    public private(set) var hasQuotas = false
+    /// While false, no subject is refused or fully reserved, and callers need not inspect commands.
+    private(set) var mayRestrict = false
+
+    /// Replaces all quotas. A changed limit starts with a full bucket, which lets an operator cancel a debt.
+    public mutating func apply(_ shares: [QuotaShare], now: Instant) {
+        if !hasQuotas { reportedAt = now }
+        entries = shares.map { entry(for: $0, now: now) }
+        (users, tables) = ([:], [:])
+        for (index, entry) in entries.enumerated() {
+            switch entry.subject.kind {
+            case .user: users[entry.subject.name] = index
+            case .table: tables[entry.subject.name] = index
+            }
+        }
+        hasQuotas = !entries.isEmpty
+        mayRestrict = entries.contains(where: \.mayRestrict)
+    }
+
+    private func entry(for share: QuotaShare, now: Instant) -> Entry {
+        let quota = share.quota
+        func full(_ resource: QuotaResource) -> QuotaBucket {
+            QuotaBucket(limit: quota.limits[resource], parts: share.parts[resource], now: now)
+        }
+        guard let index = index(of: quota.subject) else {
+            return Entry(subject: quota.subject, requests: full(.requests), bytes: full(.bytes))
+        }
+        var entry = entries[index]
+        for resource in QuotaResource.allCases {
+            if entry[resource].limit != quota.limits[resource] {
+                entry[resource] = full(resource)
+            } else if !share.isProvisional {
+                entry[resource].setShare(share.parts[resource], now: now)
+            }
+        }
+        return entry
+    }
+
+    private func index(of subject: QuotaSubject) -> Int? {
+        subject.kind == .user ? users[subject.name] : tables[subject.name]
+    }
+
+    /// Reservations are estimates, so they delay a command but never refuse it. A connection waits only for its own
+    /// replies, so a stalled shard cannot block other clients.
+    mutating func admit(_ scope: QuotaScope, hasPendingReplies: Bool, now: Instant)
+        -> Admission
+    {
+        var admission = Admission.run
+        for subject in scope.subjects {
+            guard let index = index(of: subject) else { continue }
+            entries[index].refill(now: now)
+            if entries[index].isExhausted { return .refuse(countRefusal(at: index)) }
+            if hasPendingReplies, entries[index].isFullyReserved { admission = .delay }
+        }
+        return admission
+    }
+
+    private mutating func countRefusal(at index: Int) -> DatabaseError {
+        let entry = entries[index]
+        let resource: QuotaResource = entry.requests.delay >= entry.bytes.delay ? .requests : .bytes
+        entries[index].refused[resource] += 1
+        let (limit, delay) = (entry[resource].limit, entry[resource].delay)
+        let unit = resource.rawValue.dropLast(limit == 1 ? 1 : 0)
+        // Clients, kvctl among them, recognize the first two words.
+        return DatabaseError(
+            .overloaded,
+            "quota exceeded: \(entry.subject) is limited to \(limit) "
+                + "\(unit)/s; retry in \(delay.millisecondsRoundedUp) ms")
+    }
+
+    /// `table` is nil if it has been dropped.
+    mutating func charge(_ charge: QuotaCharge, user: String, table: String?, now: Instant) {
+        if let index = users[user] { self.charge(charge, at: index, now: now) }
+        if let table, let index = tables[table] {
+            self.charge(charge, at: index, now: now)
+        }
+    }
+
+    private mutating func charge(_ charge: QuotaCharge, at index: Int, now: Instant) {
+        entries[index].charge(charge, now: now)
+        if entries[index].mayRestrict { mayRestrict = true }
+    }
+
+    /// The rates since the previous call, without idle quotas. Reservations older than that call expire.
+    public mutating func takeReport(now: Instant) -> [QuotaUsage] {
+        let milliseconds = max(1, (now - reportedAt).millisecondsRoundedUp)
+        reportedAt = now
+        func rate(_ count: UInt64) -> UInt64 {
+            let scaled = min(count, QuotaAmounts.max) * 1_000
+            return min((scaled + milliseconds - 1) / milliseconds, QuotaAmounts.max)
+        }
+        var report: [QuotaUsage] = []
+        for index in entries.indices {
+            entries[index].expected.expire()
+            entries[index].refill(now: now)
+            let entry = entries[index]
+            var usage = QuotaUsage(entry.subject)
+            for resource in QuotaResource.allCases {
+                usage.used[resource] = rate(entry.used[resource] - entry.reported.used[resource])
+                usage.refused[resource] = rate(
+                    entry.refused[resource] - entry.reported.refused[resource])
+                // The number of refusals does not matter: retrying faster must not win a larger share.
+                let isShort = usage.refused[resource] > 0 || entry[resource].isExhausted
+                usage.demand[resource] = isShort ? entry[resource].limit : usage.used[resource]
+            }
+            entries[index].reported = (entry.used, entry.refused)
+            if usage != QuotaUsage(entry.subject) { report.append(usage) }
+        }
+        mayRestrict = entries.contains(where: \.mayRestrict)
+        return report
+    }
+
+    public var statistics: [Statistics] {
+        entries.map { entry in
+            let limits = QuotaAmounts(requests: entry.requests.limit, bytes: entry.bytes.limit)
+            let parts = QuotaAmounts(requests: entry.requests.parts, bytes: entry.bytes.parts)
+            return Statistics(
+                share: QuotaShare(Quota(entry.subject, limits), parts: parts), used: entry.used,
+                refused: entry.refused)
+        }
+    }
+}

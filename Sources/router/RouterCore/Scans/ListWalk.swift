@@ -1,0 +1,336 @@
+// A sorted list over the shards and groups of one table, asked page by page.
+//
+// A RANGE table is walked shard after shard. Of a HASH table every group that holds shards of it is
+// asked for its part, and the parts are merged by key. Where groups have no leader each shard is a part of its own.
+
+import KVBase
+import QuorumCore
+import ShardCore
+
+/// One list command under way.
+///
+/// Invariant: `records` are in order of key, and every record of the table up to the last of them
+/// that the query covers is among them; so after a change of the shards the walk goes on behind it.
+struct ListWalk: Sendable {
+    struct Query: Sendable {
+        var table: Bytes
+        var from: Bytes = []
+        var isFromExclusive = false
+        /// Exclusive; nil for no end.
+        var to: Bytes?
+        /// Most records, and most bytes of keys and values, before the walk stops.
+        var limit = Limits.listPageDefault
+        var bytesMax = Limits.listPageBytesMax
+        var isCountOnly = false
+        /// With `isCountOnly` and no bounds: leaders are asked with `ListRequest.isRoutedCount`.
+        var isRoutedCount = false
+        /// Values and sequencers are left out. For a list of one record.
+        var isKeyOnly = false
+        /// Else values are left out, where nodes know how.
+        var hasValues = true
+        var isQuorum = false
+
+        init(table: Bytes) { self.table = table }
+    }
+
+    /// One page to ask for.
+    struct Request: Sendable {
+        /// To be given back with the page.
+        var source: UInt32
+        var table: TableID
+        /// The location of the first part. The request names all of them.
+        var location: ShardLocation
+        var page: ListRequest
+        /// To be asked of the shard's owners instead, where they have no leader.
+        var ownersPage: PageRequest?
+    }
+
+    /// The part of the list that one group holds.
+    private struct Source {
+        var group: GroupID
+        var parts: [ListRequest.Part]
+        /// The routed keys of its only shard, where that has no leader.
+        var range: KeyRange?
+        var buffer: [ListedRecord] = []
+        var next = 0
+        var cursor: Bytes
+        var isExclusive: Bool
+        var hasMore = true
+
+        var isEmpty: Bool { next == buffer.count }
+    }
+
+    let query: Query
+    private(set) var records: [ListedRecord] = []
+    /// Records found; equals `records.count` unless only the count was asked for.
+    private(set) var count: UInt64 = 0
+    /// There may be records behind the last one.
+    private(set) var hasMore = false
+    /// Requests whose page has not come.
+    private(set) var asked = 0
+    /// Raised by `restart`, so that pages of an older plan can be told apart.
+    private(set) var plan: UInt32 = 0
+
+    /// Plans recreated before the walk gives up: shards do not change that often.
+    private static let restartsMax = 200
+
+    private var restarts = 0
+    private var byteCount = 0
+    private var cursor: Bytes
+    private var isExclusive: Bool
+    private var partitioning = Partitioning.range
+    private var table = TableID.none
+    private var sources: [Source] = []
+    /// RANGE: the asked shard, and where it ends.
+    private var shard = ShardID.none
+    private var shardEnd: Bytes?
+
+    /// `previous`: the walk before of the same command, of which pages may still come.
+    init(_ query: Query, after previous: ListWalk? = nil) {
+        self.query = query
+        plan = (previous?.plan ?? 0) &+ 1
+        cursor = query.from
+        isExclusive = query.isFromExclusive
+    }
+
+    /// The first requests. Empty: the walk is over, since the table is not there.
+    mutating func start(_ map: ClusterMap) -> [Request] {
+        guard query.limit > 0, let named = query.table.withUnsafeBytes({ map.table(named: $0) })
+        else { return [] }
+        if table != .none, table != named.table.id {
+            // The name belongs to another table now. One reply must not mix the records of both.
+            self = ListWalk(query, after: self)
+        }
+        table = named.table.id
+        partitioning = named.table.partitioning
+        if partitioning == .range { return [askShard(named)] }
+        makeSources(named)
+        return askSources()
+    }
+
+    /// Plans again after the shards changed, with pages of the old plan ignored. Nil: it changes
+    /// too often.
+    mutating func restart(_ map: ClusterMap) -> [Request]? {
+        guard restarts < Self.restartsMax else { return nil }
+        restarts += 1
+        plan &+= 1
+        asked = 0
+        if partitioning != .range {
+            // What lies in the sources is asked for again.
+            sources = []
+            if query.isCountOnly { count = 0 }
+        }
+        return start(map)
+    }
+
+    /// Takes a page; returns what to ask next. The walk is over when nothing is returned and
+    /// `asked` is zero.
+    mutating func receive(source: UInt32, _ page: ListPage, _ map: ClusterMap) -> [Request] {
+        precondition(asked > 0)
+        asked -= 1
+        var page = page
+        if query.isKeyOnly, page.count > 0, page.records.isEmpty {
+            page.records = [ListedRecord(key: page.lastKey, value: [], sequencer: .zero)]
+        }
+        return partitioning == .range
+            ? receiveShard(page, map) : receiveSource(Int(source), page)
+    }
+
+    /// Returns the shards from which a page was requested, until it is received.
+    func shards(of source: UInt32) -> [ShardID] {
+        partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
+    }
+
+    /// The records of a walk that is over, which it has no more.
+    mutating func takeRecords() -> [ListedRecord] {
+        defer { records = [] }
+        return records
+    }
+
+    // MARK: RANGE
+
+    private mutating func askShard(_ named: ClusterMap.NamedTable) -> Request {
+        let (location, end) = cursor.withUnsafeBytes { named.index.locateWithEnd($0) }
+        (shard, shardEnd) = (location.shard, end)
+        asked = 1
+        let parts = [ListRequest.Part(shard: location.shard, epoch: location.epoch)]
+        return Request(
+            source: 0, table: table, location: location,
+            page: page(parts, cursor, isExclusive: isExclusive))
+    }
+
+    private mutating func receiveShard(_ page: ListPage, _ map: ClusterMap) -> [Request] {
+        count += UInt64(page.count)
+        for (position, record) in page.records.enumerated() {
+            take(record)
+            if isFull {
+                hasMore = position + 1 < page.records.count || page.hasMore || hasShardsLeft
+                return []
+            }
+        }
+        if page.hasMore {
+            cursor = page.lastKey
+            isExclusive = !query.isRoutedCount
+        } else {
+            guard hasShardsLeft, let end = shardEnd else { return [] }
+            cursor = end
+            isExclusive = false
+        }
+        guard let named = query.table.withUnsafeBytes({ map.table(named: $0) }) else { return [] }
+        return named.table.id == table ? [askShard(named)] : start(map)
+    }
+
+    private var hasShardsLeft: Bool {
+        guard let end = shardEnd else { return false }
+        return query.to.map { compareBytes(end, $0) < 0 } ?? true
+    }
+
+    // MARK: HASH
+
+    private mutating func makeSources(_ named: ClusterMap.NamedTable) {
+        guard named.table.quorum == nil else {
+            return named.index.forEachRange { location, range in
+                let part = ListRequest.Part(shard: location.shard, epoch: location.epoch)
+                sources.append(
+                    Source(
+                        group: location.group, parts: [part], range: range, cursor: cursor,
+                        isExclusive: isExclusive))
+            }
+        }
+        var groups: [(group: GroupID, part: ListRequest.Part)] = []
+        named.index.forEachLocation { location in
+            groups.append((location.group, .init(shard: location.shard, epoch: location.epoch)))
+        }
+        groups.sort {
+            $0.group != $1.group ? $0.group < $1.group : $0.part.shard < $1.part.shard
+        }
+        for (group, part) in groups {
+            if sources.last?.group == group {
+                sources[sources.count - 1].parts.append(part)
+            } else {
+                sources.append(
+                    Source(group: group, parts: [part], cursor: cursor, isExclusive: isExclusive))
+            }
+        }
+    }
+
+    private mutating func receiveSource(_ position: Int, _ page: ListPage) -> [Request] {
+        count += query.isCountOnly ? UInt64(page.count) : 0
+        sources[position].buffer = page.records
+        sources[position].next = 0
+        sources[position].hasMore = page.hasMore
+        if page.hasMore {
+            sources[position].cursor = page.lastKey
+            sources[position].isExclusive = !query.isRoutedCount || sources[position].range != nil
+        }
+        if query.isCountOnly { return page.hasMore ? [ask(position)] : [] }
+        guard asked == 0 else { return [] }
+        merge()
+        return isFull ? [] : askSources()
+    }
+
+    /// Moves records over in order, as long as no source that is not at its end is empty.
+    private mutating func merge() {
+        while !isFull {
+            var lowest: Int?
+            for position in sources.indices {
+                guard !sources[position].isEmpty else {
+                    if sources[position].hasMore { return }
+                    continue
+                }
+                if let best = lowest, compareBytes(head(best), head(position)) <= 0 { continue }
+                lowest = position
+            }
+            guard let lowest else { return }
+            let record = sources[lowest].buffer[sources[lowest].next]
+            sources[lowest].next += 1
+            take(record)
+            count += 1
+            cursor = record.key
+            isExclusive = true
+        }
+        hasMore = sources.contains { !$0.isEmpty || $0.hasMore }
+    }
+
+    private func head(_ position: Int) -> Bytes {
+        sources[position].buffer[sources[position].next].key
+    }
+
+    private mutating func askSources() -> [Request] {
+        var requests: [Request] = []
+        for position in sources.indices where sources[position].isEmpty && sources[position].hasMore
+        {
+            requests.append(ask(position))
+        }
+        return requests
+    }
+
+    private mutating func ask(_ position: Int) -> Request {
+        asked += 1
+        let source = sources[position]
+        return Request(
+            source: UInt32(position), table: table,
+            location: ShardLocation(
+                shard: source.parts[0].shard, epoch: source.parts[0].epoch, group: source.group),
+            page: page(source.parts, source.cursor, isExclusive: source.isExclusive),
+            ownersPage: source.range.map { ownersPage(of: source, in: $0) })
+    }
+
+    /// The sources share what is wanted: one that has more of it is asked again.
+    private func ownersPage(of source: Source, in range: KeyRange) -> PageRequest {
+        let left = query.isCountOnly ? Limits.listPageMax : query.limit - records.count
+        let limit = query.isCountOnly ? left : 2 * left / sources.count + Self.ownersRecordsMin
+        let bytesMax = min(query.bytesMax, Limits.listPageBytesMax)
+        // Every routed key of a shard begins with its virtual range, the first one of which has no lower bound.
+        let prefix = range.start.isEmpty ? [0, 0] : range.start
+        return PageRequest(
+            range: KeyRange(
+                start: prefix + source.cursor + (source.isExclusive ? [0] : []),
+                end: query.to.map { prefix + $0 } ?? range.end),
+            count: min(limit, Limits.listPageMax),
+            bytes: max(2 * bytesMax / sources.count, Self.ownersBytesMin),
+            withValues: query.hasValues && !query.isCountOnly && !query.isKeyOnly)
+    }
+
+    /// A shard is asked for so much at least: deleted records count.
+    private static let ownersRecordsMin = 8
+    private static let ownersBytesMin = 64 << 10
+
+    /// What the owners of a shard without a leader hold, as a leader would say it. `end`: the routed key up to which they
+    /// tell.
+    func page(of entries: [RecordPage.Entry], end: Bytes?) -> ListPage {
+        let prefixBytes = 2
+        var records: [ListedRecord] = []
+        if !query.isCountOnly {
+            records = entries.map { entry in
+                // Of several the newest.
+                let value = entry.record.values.last
+                return ListedRecord(
+                    key: Bytes(entry.key.dropFirst(prefixBytes)), value: value?.bytes ?? [],
+                    sequencer: value?.sequencer ?? .zero)
+            }
+        }
+        return ListPage(
+            count: UInt32(entries.count), hasMore: end != nil,
+            lastKey: Bytes((end ?? []).dropFirst(prefixBytes)), records: records)
+    }
+
+    // MARK: Helpers
+
+    private func page(_ parts: [ListRequest.Part], _ from: Bytes, isExclusive: Bool) -> ListRequest
+    {
+        let left = query.isCountOnly ? Limits.listPageMax : query.limit - records.count
+        return ListRequest(
+            parts: parts, from: from, isFromExclusive: isExclusive, to: query.to,
+            limit: UInt32(min(left, Limits.listPageMax)),
+            bytesMax: UInt32(min(query.bytesMax, Limits.listPageBytesMax)),
+            isCountOnly: query.isCountOnly || query.isKeyOnly, isRoutedCount: query.isRoutedCount)
+    }
+
+    private mutating func take(_ record: ListedRecord) {
+        byteCount += record.key.count + record.value.count
+        records.append(record)
+    }
+
+    private var isFull: Bool { records.count >= query.limit || byteCount >= query.bytesMax }
+}

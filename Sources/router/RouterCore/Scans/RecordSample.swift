@@ -1,0 +1,82 @@
+// Records at random, for RANDOMKEY and HRANDFIELD.
+//
+// A table's record count is unknown without a scan. So samples come from one stretch of it, which is all
+// of a small one.
+
+import KVBase
+import ShardCore
+
+struct RecordSample: Sendable {
+    private static let stretch = Limits.listPageMax
+
+    /// How many; when negative, some may come more than once.
+    private let count: Int
+    /// What the keys of all records begin with that may be chosen.
+    private let beginning: Bytes
+    /// The stretch to look at.
+    private(set) var query: ListWalk.Query
+
+    /// `table`: nil when there is none of that name. `limit`: most records that are answered. `beginning`: of the keys
+    /// that may be chosen.
+    init(
+        _ count: Int, of name: Bytes, _ table: ClusterMap.NamedTable?, hasValues: Bool, limit: Int,
+        within beginning: Bytes = [], _ generator: inout SeededRandom
+    ) {
+        self.count = count
+        self.beginning = beginning
+        query = ListWalk.Query(table: name)
+        query.limit = min(max(Self.stretch, count), limit)
+        query.hasValues = hasValues
+        if beginning.isEmpty {
+            query.from = table.map { Self.start(in: $0, &generator) } ?? []
+        } else {
+            query.from = beginning
+            query.to = ScanPage.successor(beginning[...])
+        }
+    }
+
+    /// The start of any shard. Of a HASH table they are no places among the keys.
+    private static func start(
+        in table: ClusterMap.NamedTable, _ generator: inout SeededRandom
+    ) -> Bytes {
+        guard table.table.partitioning == .range else { return [] }
+        var chosen = generator.below(UInt64(table.index.count))
+        var start: Bytes = []
+        table.index.forEachRange { _, range in
+            if chosen == 0 { start = range.start }
+            chosen &-= 1
+        }
+        return start
+    }
+
+    /// Call if `query` stopped before the end of the table. True if large records made it find fewer than were asked
+    /// for. It then lists just enough records, or more than `replyBytesMax` if they do not fit into a reply.
+    mutating func extendQuery(found: Int, replyBytesMax: Int) -> Bool {
+        guard found < min(count, query.limit), query.bytesMax <= replyBytesMax else { return false }
+        query.limit = min(count, query.limit)
+        query.bytesMax = replyBytesMax + 1
+        return true
+    }
+
+    /// Takes what `query` found. Nil: look again, from the first record on.
+    mutating func receive(
+        _ records: [ListedRecord], _ generator: inout SeededRandom
+    ) -> [ListedRecord]? {
+        guard query.from == beginning || records.count >= max(1, count) else {
+            query.from = beginning
+            return nil
+        }
+        guard !records.isEmpty else { return [] }
+        guard count >= 0 else {
+            return (0..<count.magnitude).map { _ in
+                records[Int(generator.below(UInt64(records.count)))]
+            }
+        }
+        var pool = records
+        let found = min(count, pool.count)
+        for position in 0..<found {
+            pool.swapAt(position, position + Int(generator.below(UInt64(pool.count - position))))
+        }
+        return Array(pool.prefix(found))
+    }
+}

@@ -1,0 +1,266 @@
+// One page of HSCAN or SCAN: from a cursor to records and the next cursor.
+
+import KVBase
+import ShardCore
+
+/// Finds the position that a cursor names, reads on from there and names the position where the page ends. Any
+/// router can go on there, but behind a page without such a position, whose end is remembered.
+///
+/// Every key that exists from the first page to the last is on one of them. A cursor leaves out bytes
+/// that all keys of a kind have in common; that is looked up while the scan goes on, so it holds for each
+/// key that was there before. Should the first key of the kind differ later on, then no such key is
+/// below it: what is skipped is newer than the scan, and at worst keys are shown twice.
+struct ScanPage: Sendable {
+    enum Step: Sendable {
+        /// The records of this list are to be given to `receive`.
+        case ask(ListWalk.Query)
+        /// The page, and the cursor of the next one; 0 at the end.
+        case answer([ListedRecord], cursor: UInt64)
+    }
+
+    /// The first key from a position on must be asked for.
+    private struct Unknown: Error { var position: Bytes }
+
+    /// What a page may grow to while it looks for an end that a number can name; as many records, or ten times
+    /// those that were asked for.
+    private static let recordsMax = 1_000
+    private static let bytesMax = 8 << 20
+
+    private let table: Bytes
+    private let count: Int
+    private let steps: [ScanCursor.Step]
+
+    private var firstKeys: [Bytes: Bytes?] = [:]
+    private var asked: Bytes?
+    /// Where the page begins, once that is known.
+    private var position: Bytes?
+    private var records: [ListedRecord] = []
+    private var byteCount = 0
+    private var hasMore = true
+    /// Where reading continues, if hidden keys follow the last record.
+    private var continuation: (key: Bytes, isExclusive: Bool)?
+    private var hiddenCount = 0
+    /// The record that has least in common with the one before it: the position there is the shortest.
+    private var narrowest = (end: 0, common: Int.max)
+
+    /// Nil for a number that is no cursor. A page has `count` records, or more when it cannot end there. `start`: where
+    /// the first page begins.
+    init?(
+        table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable
+    ) {
+        let position = cursors.position(of: cursor, table: table)
+        let isWithoutSteps = cursor == 0 || position != nil
+        guard let steps = isWithoutSteps ? [] : ScanCursor.steps(of: cursor) else { return nil }
+        self.position = cursor == 0 ? start : position
+        self.table = table
+        self.count = count
+        self.steps = steps
+    }
+
+    /// What to do next. `cursors` remembers the end of the page if it must.
+    mutating func next(_ cursors: inout CursorTable) -> Step {
+        do throws(Unknown) {
+            return try advance(&cursors)
+        } catch {
+            asked = error.position
+            var query = ListWalk.Query(table: table)
+            query.from = error.position
+            query.limit = 1
+            query.isKeyOnly = true
+            return .ask(query)
+        }
+    }
+
+    /// Takes what was asked for last.
+    mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
+        if let asked {
+            firstKeys[asked] = .some(found.first?.key)
+            self.asked = nil
+            return
+        }
+        for record in found {
+            if let last = records.last {
+                let common = Self.common(last.key, record.key)
+                if common < narrowest.common { narrowest = (records.count, common) }
+            }
+            byteCount += record.key.count + record.value.count
+            records.append(record)
+        }
+        self.hasMore = hasMore
+        if !found.isEmpty { continuation = nil }
+    }
+
+    /// The same for a client that may see only some keys, each of which starts with one of `prefixes`.
+    /// A cursor spells out the start of the next page's first key, so a page must end before a visible key.
+    mutating func receive(
+        _ found: [ListedRecord], hasMore: Bool, prefixes: [Bytes], isVisible: (Bytes) -> Bool
+    ) {
+        guard asked == nil, let last = found.last?.key else {
+            return receive(found, hasMore: hasMore)
+        }
+        let visible = found.filter { isVisible($0.key) }
+        hiddenCount += found.count - visible.count
+        receive(visible, hasMore: hasMore)
+        let later = prefixes.filter { compareBytes($0, last) > 0 }
+        if prefixes.contains(where: { last.starts(with: $0) }) {
+            continuation = (last, true)
+        } else if let next = later.min(by: { compareBytes($0, $1) < 0 }) {
+            continuation = (next, false)
+        } else {
+            self.hasMore = false
+        }
+    }
+
+    private mutating func advance(_ cursors: inout CursorTable) throws(Unknown) -> Step {
+        if position == nil { position = try findPosition() }
+        // The record behind the page tells where the next one begins.
+        if records.isEmpty, hasMore { return read(count + 1) }
+        if !hasMore, records.count <= count { return .answer(records, cursor: 0) }
+        for end in [min(count, records.count - 1), narrowest.end] where end > 0 {
+            if let cursor = try cursor(to: boundary(before: end)) {
+                return .answer(Array(records[..<end]), cursor: cursor)
+            }
+        }
+        guard hasMore else { return .answer(records, cursor: 0) }
+        let recordsMax = max(Self.recordsMax, 10 * count)
+        guard records.count < recordsMax, byteCount < Self.bytesMax else {
+            // Of two records at least: one alone has fewer bytes.
+            let end = records.count - 1
+            return .answer(
+                Array(records[..<end]), cursor: cursors.remember(boundary(before: end), of: table))
+        }
+        return read(min(records.count, recordsMax - records.count))
+    }
+
+    private func read(_ limit: Int) -> Step {
+        var query = ListWalk.Query(table: table)
+        query.from = continuation?.key ?? records.last?.key ?? position!
+        query.isFromExclusive = continuation?.isExclusive ?? !records.isEmpty
+        // Reads double in size along a run of hidden keys.
+        query.limit = max(limit, min(hiddenCount, Limits.listPageMax))
+        query.bytesMax = min(max(query.bytesMax, byteCount), Self.bytesMax - byteCount)
+        return .ask(query)
+    }
+
+    // MARK: Places
+
+    private func findPosition() throws(Unknown) -> Bytes {
+        var position: Bytes = []
+        for step in steps {
+            switch step {
+            case .byte(let byte): position.append(byte)
+            case .shared(let count):
+                // Nothing is left there: all that is new begins further down.
+                guard let first = try firstKey(from: position), first.starts(with: position),
+                    first.count >= position.count + count
+                else { return position }
+                position = Bytes(first[..<(position.count + count)])
+            }
+        }
+        return position
+    }
+
+    /// The shortest place behind record `end - 1` and not behind the next one.
+    private func boundary(before end: Int) -> Bytes {
+        let (left, right) = (records[end - 1].key, records[end].key)
+        return Bytes(right[...Self.common(left, right)])
+    }
+
+    /// A number for the position `target`; nil when there is none.
+    private func cursor(to target: Bytes) throws(Unknown) -> UInt64? {
+        // What the cursor before this page left out can be left out again, after one look.
+        if !steps.isEmpty, let cursor = try cursor(of: target, like: steps) { return cursor }
+        return try cursor(of: target, like: [])
+    }
+
+    private func cursor(
+        of target: Bytes, like model: [ScanCursor.Step]
+    ) throws(Unknown) -> UInt64? {
+        var head = ScanCursor()
+        var start = 0
+        while true {
+            if let cursor = Self.cursor(head, target[start...]) { return cursor }
+            var end = start
+            switch Self.step(at: start, of: model) {
+            case .byte?: break
+            case .shared(let count)?:
+                end = try sharedEnd(of: target, from: start, guess: start + count, head)
+            case nil: end = try sharedEnd(of: target, from: start, guess: target.count, head)
+            }
+            // One byte is as short as the word that it is shared.
+            if end > start + 1 {
+                guard head.append(.shared(end - start)) else { return nil }
+                start = end
+            }
+            guard head.append(.byte(target[start])) else { return nil }
+            start += 1
+        }
+    }
+
+    private static func cursor(_ head: ScanCursor, _ rest: ArraySlice<UInt8>) -> UInt64? {
+        var whole = head
+        for byte in rest where !whole.append(.byte(byte)) { return nil }
+        return whole.number
+    }
+
+    /// An end such that all keys that begin like `target` up to `start` go on like it up to there:
+    /// the last one, or one that makes the cursor short enough.
+    private func sharedEnd(
+        of target: Bytes, from start: Int, guess: Int, _ head: ScanCursor
+    ) throws(Unknown) -> Int {
+        let beginning = Bytes(target[..<start])
+        guard let first = try firstKey(from: beginning) else { return start }
+        var low = start
+        var high = min(Self.common(first, target), target.count - 1)
+        var guess = min(guess, high)
+        while low < high {
+            if let behind = Self.successor(target[..<guess]), let key = try firstKey(from: behind),
+                key.starts(with: beginning)
+            {
+                high = Self.common(key, target)
+            } else {
+                low = guess
+                var short = head
+                if low > start + 1, short.append(.shared(low - start)),
+                    Self.cursor(short, target[low...]) != nil
+                {
+                    return low
+                }
+            }
+            guess = (low + high + 1) / 2
+        }
+        return low
+    }
+
+    /// The step that begins behind `position` bytes.
+    private static func step(at position: Int, of steps: [ScanCursor.Step]) -> ScanCursor.Step? {
+        var offset = 0
+        for step in steps {
+            if offset == position { return step }
+            switch step {
+            case .byte: offset += 1
+            case .shared(let count): offset += count
+            }
+        }
+        return nil
+    }
+
+    private func firstKey(from position: Bytes) throws(Unknown) -> Bytes? {
+        guard let key = firstKeys[position] else { throw Unknown(position: position) }
+        return key
+    }
+
+    // MARK: Bytes
+
+    private static func common(_ left: Bytes, _ right: Bytes) -> Int {
+        var count = 0
+        while count < left.count, count < right.count, left[count] == right[count] { count += 1 }
+        return count
+    }
+
+    /// The first place behind all keys that begin with `prefix`; nil when that is the end.
+    static func successor(_ prefix: ArraySlice<UInt8>) -> Bytes? {
+        guard let last = prefix.lastIndex(where: { $0 < 0xFF }) else { return nil }
+        return prefix[..<last] + [prefix[last] + 1]
+    }
+}

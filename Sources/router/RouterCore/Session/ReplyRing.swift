@@ -1,0 +1,150 @@
+// Replies in the order of requests: the slots of one client connection.
+
+import KVBase
+import ShardCore
+
+/// The commands of one client that are not answered yet, oldest first. Answers may come in any
+/// order; one that comes early lies encoded in a stash of its owner until those before it are out.
+///
+/// A slot is named by a serial that rises by one with each command (and wraps around).
+struct ReplyRing: Sendable {
+    /// One command that waits for its reply.
+    struct Slot: Sendable {
+        /// The raw value of its `CommandID`.
+        var kind: UInt16
+        /// The command is one operation on a name, whatever its kind, and kept meanwhile (`InFlightHashCommands`).
+        var isKept = false
+        /// Operations of the command that are not answered.
+        var remaining: UInt32
+        /// A count over the responses so far, or a `RecordDetail`, depending on the command.
+        var tally: UInt32 = 0
+        /// The CPU time that nodes have spent on its execution since `opened`.
+        var executedMicros: UInt32 = 0
+        /// When the command began.
+        var opened: Instant { didSet { executedMicros = 0 } }
+        /// The table and shard of its last operation.
+        fileprivate(set) var table = TableID.none
+        fileprivate(set) var shard = ShardID.none
+        /// The total size of the nodes' responses.
+        fileprivate(set) var answeredBytes = 0
+        /// About the bytes that it takes up, in its request or its reply.
+        fileprivate var weight: Int
+        fileprivate var isStashed = false
+        fileprivate var stashStart: UInt32 = 0
+        fileprivate var stashEnd: UInt32 = 0
+
+        mutating func addExecution(_ time: Nanoseconds) {
+            executedMicros = UInt32(clamping: UInt64(executedMicros) + time.count / 1_000)
+        }
+    }
+
+    var slots: [Slot] = []
+    /// Serial of the oldest slot; its place is the serial modulo the capacity, a power of two.
+    private(set) var head: UInt32 = 0
+    private(set) var count = 0
+    /// Slots whose reply lies in the stash.
+    private(set) var stashedCount = 0
+    /// The total weight of all slots.
+    private(set) var weight = 0
+
+    var isEmpty: Bool { count == 0 }
+
+    /// A new youngest slot; returns its serial.
+    mutating func open(kind: UInt16, remaining: Int = 1, weight: Int = 0, now: Instant)
+        -> UInt32
+    {
+        if count == slots.count { grow() }
+        let serial = head &+ UInt32(count)
+        slots[index(serial)] = Slot(
+            kind: kind, remaining: UInt32(remaining), opened: now, weight: weight)
+        count += 1
+        self.weight += weight
+        return serial
+    }
+
+    /// Precondition for all that take a serial: the slot is in the ring.
+    subscript(serial: UInt32) -> Slot {
+        get { slots[index(serial)] }
+        set { slots[index(serial)] = newValue }
+    }
+
+    /// Whether the slot is in the ring and waits for its reply.
+    func isOpen(_ serial: UInt32) -> Bool {
+        serial &- head < UInt32(count) && !slots[index(serial)].isStashed
+    }
+
+    /// Records the destination of an operation of the slot's command.
+    mutating func recordDestination(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
+        let index = index(serial)
+        slots[index].table = table
+        slots[index].shard = shard
+    }
+
+    /// Records the size of a node's response to an operation, and returns its table.
+    mutating func recordResponse(_ byteCount: Int, in serial: UInt32) -> TableID {
+        let index = index(serial)
+        slots[index].answeredBytes += byteCount
+        return slots[index].table
+    }
+
+    /// Makes a slot wait for `remaining` new operations.
+    mutating func reopen(_ serial: UInt32, remaining: Int) {
+        let index = index(serial)
+        slots[index].remaining = UInt32(remaining)
+        slots[index].tally = 0
+        slots[index].isKept = false
+    }
+
+    /// Whether the slot is the oldest, so that its reply can go straight out.
+    func isHead(_ serial: UInt32) -> Bool { serial == head }
+
+    /// Drops the oldest slot, whose reply is out.
+    mutating func popHead() {
+        precondition(count > 0)
+        weight -= slots[index(head)].weight
+        head &+= 1
+        count -= 1
+    }
+
+    /// Drops all slots without a reply. Their serials are not used again.
+    mutating func removeAll() {
+        head &+= UInt32(count)
+        (count, stashedCount, weight) = (0, 0, 0)
+    }
+
+    /// Notes that the reply of a younger slot lies in the stash.
+    mutating func stash(_ serial: UInt32, _ range: Range<Int>) {
+        precondition(serial != head)
+        let index = index(serial)
+        slots[index].isStashed = true
+        slots[index].stashStart = UInt32(range.lowerBound)
+        slots[index].stashEnd = UInt32(range.upperBound)
+        stashedCount += 1
+    }
+
+    /// Drops the oldest slot if its reply is stashed, and tells where.
+    mutating func popStashedHead() -> Range<Int>? {
+        guard count > 0 else { return nil }
+        let slot = slots[index(head)]
+        guard slot.isStashed else { return nil }
+        popHead()
+        stashedCount -= 1
+        return Int(slot.stashStart)..<Int(slot.stashEnd)
+    }
+
+    func index(_ serial: UInt32) -> Int {
+        precondition(Int(serial &- head) <= count)
+        return Int(serial) & (slots.count - 1)
+    }
+
+    private mutating func grow() {
+        let old = slots
+        let oldMask = old.count - 1
+        let blank = Slot(kind: 0, remaining: 0, opened: .origin, weight: 0)
+        slots = Array(repeating: blank, count: max(4, old.count * 2))
+        for offset in 0..<count {
+            let serial = head &+ UInt32(offset)
+            slots[Int(serial) & (slots.count - 1)] = old[Int(serial) & oldMask]
+        }
+    }
+}

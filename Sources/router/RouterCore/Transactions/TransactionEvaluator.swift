@@ -1,0 +1,230 @@
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import ShardCore
+
+/// Runs a transaction as a program.
+///
+/// Its commands on table records are planned as usual. The program then travels as the last operation of that plan, and the leader
+/// logs both together. They use different records, so their order does not matter.
+final class TransactionEvaluator {
+    private struct Pending {
+        enum Stage { case planning, ready, sent }
+
+        /// The slot of EXEC.
+        let slot: UInt32
+        let need: EvaluationPolicy.Need
+        /// The permissions that its commands were checked against.
+        let account: Account?
+        var stage = Stage.planning
+        var commands: [QueuedCommand] = []
+        /// The tables that `commands` name.
+        var tableNames: Set<Bytes> = []
+        /// Sent after the commit, so that receivers find its effects.
+        var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
+        /// The operations on tables; nil if there are none.
+        var plan: TransactionPlan?
+
+        var slots: [UInt32] { commands.map(\.slot) + [slot] }
+    }
+
+    private let router: Router
+    private let connection: Connection
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let tableWaiter: TableWaiter
+    private let plans: PlanSender
+    private let pubSub: PubSubExecutor
+    private let programSender: ProgramSender
+
+    @exclusivity(unchecked) private var pending: Pending?
+
+    init(
+        _ connection: Connection, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ tableWaiter: TableWaiter, _ plans: PlanSender,
+        _ pubSub: PubSubExecutor, _ programSender: ProgramSender
+    ) {
+        router = pipeline.router
+        (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
+        (self.usage, self.tableWaiter, self.plans) = (usage, tableWaiter, plans)
+        (self.pubSub, self.programSender) = (pubSub, programSender)
+    }
+
+    /// Nil unless a transaction is being evaluated.
+    var need: EvaluationPolicy.Need? { pending?.need }
+    var isPlanning: Bool { pending?.stage == .planning }
+
+    func isWaiting(for destination: Destination) -> Bool {
+        destination.part == ProgramSender.part && pending?.stage == .sent
+    }
+
+    /// For when all slots are dropped.
+    func reset() { pending = nil }
+
+    // MARK: Planning
+
+    /// Call before the commands run. `slot` is that of EXEC.
+    func begin(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
+        pending = Pending(slot: slot, need: need, account: connection.account)
+    }
+
+    func append(_ command: QueuedCommand, naming tables: [Bytes]) {
+        pending!.commands.append(command)
+        pending!.tableNames.formUnion(tables)
+    }
+
+    func publish(_ command: ParsedCommand, _ id: CommandID) {
+        let slot = pipeline.openSlot(id)
+        pending!.messages.append(
+            (slot, command.bytes(1), command.bytes(2), id == .shardPublish))
+    }
+
+    func endPlanning(_ plan: TransactionPlan) {
+        if plan.route != nil { pending!.plan = plan }
+        sendSoon()
+    }
+
+    // MARK: Sending
+
+    private func sendSoon() {
+        pending!.stage = .ready
+        pipeline.markResumable()
+    }
+
+    func send() {
+        guard pending?.stage == .ready else { return }
+        guard pending!.account === connection.account else { return pipeline.startOver() }
+        pending!.stage = .sent
+        do { try send(pending!) } catch { pipeline.abortTransaction(error) }
+    }
+
+    private func send(_ pending: Pending) throws(DatabaseError) {
+        let batch = ProgramBatch(transaction: pending.commands[...])
+        guard batch.count == pending.commands.count else { throw ProgramSender.tooLarge }
+        var program = programSender.program(of: batch)
+        program.isTransaction = true
+        program.requiresPagedHash = pending.need == .records
+        if pending.need != .required { program.tableNames = pending.tableNames }
+        program.watched = transaction.watched.map {
+            Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
+        }
+        let key = program.watched.first?.key ?? pending.commands.lazy.compactMap(\.key).first
+        guard var route = programSender.route(of: key) else { throw .keyspaceMissing }
+        if batch.needsAllReplicas { route.acks = .all }
+        guard var plan = pending.plan else {
+            let slot = pending.commands.first?.slot ?? pending.slot
+            return try programSender.submit(
+                program, isLogged: batch.isLogged || !program.watched.isEmpty, to: route,
+                pipeline.destination(slot, ProgramSender.part))
+        }
+        let destination = pipeline.destination(pending.slot, ProgramSender.part)
+        let encoded = try programSender.encode(program)
+        // The key serves only to name the program's place in an error.
+        (key ?? []).withUnsafeBytes { key in
+            encoded.withUnsafeBytes {
+                plan.add(.execute, route: route, key: key, value: $0, for: destination)
+            }
+        }
+        // The names of its `KV.` commands may be tables that the map lacks, or that planning creates in the right group.
+        if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records {
+            return didFail(plans.error(for: obstacle))
+        }
+        if plan.obstacle == nil { charge(.request(bytes: encoded.count)) }
+        plans.submit(plan, destination)
+    }
+
+    /// For a program within a plan. EXEC itself is not charged, and the operations on tables have been.
+    private func charge(_ charge: QuotaCharge) {
+        guard router.quotas.hasQuotas, let route = programSender.route(of: nil) else { return }
+        usage.chargeQuotas(charge, table: route.table)
+    }
+
+    // MARK: Responses
+
+    func receive(
+        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+    ) {
+        let hasPlan = pending!.plan != nil
+        programSender.shareExecutionTime(
+            of: destination, with: pending!.slots)
+        do throws(DatabaseError) {
+            switch answer.error {
+            case nil: break
+            // Its keys may be in several shards now.
+            case .staleEpoch where need != .required: return pipeline.startOver()
+            case .staleEpoch: return retry(destination, after: answer.databaseError!)
+            case .tableNotFound where hasPlan: throw DroppedTables.tryAgain
+            case .tooLarge: return didFail(answer.databaseError!)
+            default: throw answer.databaseError!
+            }
+            var answers = hasPlan ? try answer.parts() : [answer]
+            guard let last = answers.popLast() else { throw ProgramSender.invalidReplyCount }
+            if hasPlan { charge(.response(bytes: last.payload.count)) }
+            let result = try ProgramResult(last.payload)
+            switch result.ending {
+            case .finished: try commit(result, planned: answers, to: receiver)
+            case .conflict: pipeline.abortTransaction(nil)
+            // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
+            case .failed(let error): didFail(error, isFinal: error.code != .refused)
+            case .claimed(let table): resolveClaim(of: table, destination)
+            case .blocked: throw ProgramSender.invalidReplyCount
+            }
+        } catch {
+            pipeline.abortTransaction(error)
+        }
+    }
+
+    private func commit(
+        _ result: ProgramResult, planned answers: [OperationAnswer],
+        to receiver: some ResponseReceiver
+    )
+        throws(DatabaseError)
+    {
+        let pending = self.pending!
+        guard result.replies.count == pending.commands.count,
+            answers.count == transaction.steps.count
+        else { throw ProgramSender.invalidReplyCount }
+        reset()
+        programSender.forgetClaim()
+        plans.commit(answers, to: receiver)
+        for message in pending.messages {
+            pubSub.publish(
+                message.payload, to: message.channel, isSharded: message.isSharded,
+                slot: message.slot)
+        }
+        programSender.publish(result.messages)
+        for (command, reply) in zip(pending.commands, result.replies) {
+            programSender.finish(command, with: reply, chargedSlot: pending.commands.first?.slot)
+        }
+    }
+
+    /// Nothing has taken effect. EXEC runs again as a plan if it can.
+    private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
+        guard need != .required else { return pipeline.abortTransaction(error) }
+        transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
+        pipeline.dropSlots()
+        pipeline.proceed()
+    }
+
+    private func retry(_ destination: Destination, after error: DatabaseError) {
+        if programSender.mayRetry(destination) {
+            sendSoon()
+        } else {
+            pipeline.abortTransaction(error)
+        }
+    }
+
+    private func resolveClaim(of table: TableID, _ destination: Destination) {
+        programSender.resolveClaim(of: table, for: destination) { [unowned self] claim in
+            switch claim {
+            case .table where need == .required:
+                pipeline.abortTransaction(ProgramSender.usesTable)
+            case .table: tableWaiter.awaitTableOfHash(table)
+            case .dropped: retry(destination, after: .tableIsBeingDropped)
+            case .unknown(let error): pipeline.abortTransaction(error)
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+// Operations that are to take effect at once, while they are put together.
+
+import KVBase
+import ShardCore
+
+/// Collects operations and watched records, and finds out whether one group holds them all.
+struct TransactionPlan: Sendable {
+    /// A record as clients name it.
+    struct Place: Hashable, Sendable {
+        var table: TableID
+        var key: Bytes
+        var shard: ShardID
+    }
+
+    /// Why it cannot be carried out.
+    enum Obstacle: Hashable, Sendable {
+        /// Two records of different groups.
+        case apart(Place, Place)
+        /// More operations than take effect at once, or more bytes.
+        case tooLarge
+        /// A record of a quorum table.
+        case leaderless(Place)
+    }
+
+    /// One operation.
+    struct Step: Sendable {
+        /// For whom its answer is.
+        let destination: Destination
+        let route: ClusterMap.Route
+        let isWrite: Bool
+        /// Both are in `operations`.
+        fileprivate let bytes: Range<Int>
+        fileprivate let key: Range<Int>
+    }
+
+    private struct Watched {
+        var route: ClusterMap.Route
+        /// Its bytes among all keys.
+        var key: Range<Int>
+        var sequencer: Sequencer
+    }
+
+    /// Group, shard and epoch, with which an encoded operation begins.
+    private static let locationByteCount = 12
+
+    /// The first one that was met.
+    private(set) var obstacle: Obstacle?
+    /// False once operations are discarded. Those behind `.apart` are kept, since the plan may be divisible.
+    private(set) var isComplete = true
+    private(set) var steps: [Step] = []
+    /// Where it is to be sent: that of the first record. Nil when there is nothing to do.
+    private(set) var route: ClusterMap.Route?
+    private var first = Place(table: .none, key: [], shard: .none)
+    /// The shard of the first record that differs from `first`. Nil while the plan names a single key.
+    private(set) var secondShard: ShardID?
+    private var hasQuorumTable = false
+    private var watched: [Watched] = []
+    private var watchedKeys: Bytes = []
+    private var operations = ByteWriter()
+    /// The size of the updates to each key.
+    private var updateBytes: [Bytes: Int] = [:]
+
+    /// Nothing is to be done unless the record still has that sequencer; `.zero`: unless there is none.
+    mutating func watch(
+        _ key: UnsafeRawBufferPointer, at route: ClusterMap.Route, _ sequencer: Sequencer
+    ) {
+        guard admits(key, at: route) else { return }
+        let start = watchedKeys.count
+        watchedKeys.append(contentsOf: key)
+        watched.append(
+            Watched(
+                route: route, key: start..<watchedKeys.count, sequencer: sequencer))
+        checkSize()
+    }
+
+    /// Takes the next operation. The bytes of `key` and `value` are copied.
+    mutating func add(
+        _ code: OperationCode, flags: OperationFlags = [], expected: Sequencer? = nil,
+        route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
+        for destination: Destination
+    ) {
+        guard admits(key, at: route) else { return }
+        // One log entry has them all.
+        if route.acks == .all { self.route?.acks = .all }
+        let start = operations.count
+        operations.writeOperation(
+            group: route.location.group, shard: route.location.shard, epoch: route.location.epoch,
+            code: code, flags: flags, expected: expected, key: key, value: value)
+        let keyEnd = operations.count - value.count
+        steps.append(
+            Step(
+                destination: destination, route: route, isWrite: code.isWrite,
+                bytes: start..<operations.count, key: keyEnd - key.count..<keyEnd))
+        if code == .updateName, obstacle == nil {
+            updateBytes[Bytes(key), default: 0] += value.count
+        }
+        checkSize()
+    }
+
+    /// How much the operations so far may write to the record of a name.
+    func updateBytes(of name: UnsafeRawBufferPointer) -> Int {
+        updateBytes[Bytes(name)] ?? 0
+    }
+
+    /// The value of the operation that carries it out. Precondition: there is no obstacle.
+    func encode() -> Bytes {
+        var writer = ByteWriter(reserving: byteCount)
+        watchedKeys.withUnsafeBytes { keys in
+            let records = watched.map {
+                Transaction.Watched(
+                    shard: $0.route.location.shard, epoch: $0.route.location.epoch,
+                    key: UnsafeRawBufferPointer(rebasing: keys[$0.key]), sequencer: $0.sequencer)
+            }
+            writer.writeTransaction(watched: records, operations: steps.count)
+        }
+        writer.writeRaw(operations.bytes)
+        return writer.take()
+    }
+
+    /// Whether it has to be atomic only within each shard: it watches nothing, and all its tables say so.
+    func isDivisible(in map: ClusterMap) -> Bool {
+        guard watched.isEmpty, !hasQuorumTable, !steps.isEmpty else { return false }
+        var previous = TableID.none
+        for step in steps where step.route.table != previous {
+            previous = step.route.table
+            guard map.tables[previous]?.transactionScope == .shard else { return false }
+        }
+        return true
+    }
+
+    /// Visits the routes of the watched records, and then those of the operations.
+    func forEachRoute(_ body: (ClusterMap.Route) -> Void) {
+        for record in watched { body(record.route) }
+        for step in steps { body(step.route) }
+    }
+
+    func withKey<R>(of step: Step, _ body: (UnsafeRawBufferPointer) -> R) -> R {
+        operations.bytes.withUnsafeBytes { body(UnsafeRawBufferPointer(rebasing: $0[step.key])) }
+    }
+
+    /// Appends the encoded operation, addressed to `location`.
+    func write(_ step: Step, at location: ShardLocation, into writer: inout ByteWriter) {
+        writer.write(location.group)
+        writer.write(location.shard)
+        writer.write(location.epoch)
+        operations.bytes.withUnsafeBytes {
+            writer.writeRaw(
+                UnsafeRawBufferPointer(rebasing: $0[step.bytes.dropFirst(Self.locationByteCount)]))
+        }
+    }
+
+    /// Includes the counts of both lists. A watched record has 28 bytes beside its key.
+    private var byteCount: Int { 8 + 28 * watched.count + watchedKeys.count + operations.count }
+
+    private mutating func checkSize() {
+        if max(steps.count, watched.count) > Limits.atomicOperationsMax
+            || byteCount > Limits.atomicBytesMax
+        {
+            (obstacle, isComplete) = (obstacle ?? .tooLarge, false)
+        }
+    }
+
+    private mutating func admits(
+        _ key: UnsafeRawBufferPointer, at route: ClusterMap.Route
+    ) -> Bool {
+        guard isComplete else { return false }
+        func place() -> Place {
+            Place(table: route.table, key: Bytes(key), shard: route.location.shard)
+        }
+        guard route.isLed else {
+            if obstacle == nil { (self.route, obstacle) = (route, .leaderless(place())) }
+            (hasQuorumTable, isComplete) = (true, false)
+            return false
+        }
+        guard let home = self.route else {
+            (self.route, first) = (route, place())
+            return true
+        }
+        if secondShard == nil,
+            route.table != first.table || first.key.withUnsafeBytes({ compareBytes($0, key) != 0 })
+        {
+            secondShard = route.location.shard
+        }
+        if obstacle == nil, home.location.group != route.location.group {
+            obstacle = .apart(first, place())
+        }
+        return true
+    }
+}
