@@ -242,7 +242,7 @@ def test_settings_exist(cluster):
              for flag in re.findall(r"^ +--([a-z-]+)", run(program, "--help").stdout, re.MULTILINE)}
     verbs = "".join(path.read_text() for path in (REPOSITORY / "Sources/controller/AdminAPI").rglob("*.swift"))
     known |= set(re.findall(r'Endpoint\(\s*"([a-z.-]+)"', verbs))
-    audit = (REPOSITORY / "Sources/controller/ControllerRuntime/Verbs/ControllerServer+Audit.swift").read_text()
+    audit = (REPOSITORY / "Sources/controller/ControllerRuntime/Admin/AuditLog.swift").read_text()
     known |= set(re.findall(r'\(verb, arguments\) = \(\s*"([a-z.-]+)"', audit))
     known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
               for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
