@@ -1,14 +1,11 @@
-// The controller's shell: carries the core's effects out on one event loop.
-//
-// Whoever leads the metadata group acts; the others stand by with a warm copy. Threads: everything here
-// runs on the loop's thread; the metadata log is written by a thread of its own.
-
 import BuildInfo
 import ClusterReports
+import Configuration
 import ControllerCore
 import Daemon
 import EventLoop
 import KVBase
+import MetadataBackup
 import MetadataCore
 import MetadataStore
 import Metrics
@@ -21,401 +18,292 @@ import TelemetryCore
 import Trust
 import WireProtocol
 
+/// Builds the parts of a controller daemon and connects them. It routes the core's effects to them, runs their timers,
+/// and tells them when this controller becomes active or a standby.
+///
+/// Everything runs on the thread of one event loop. No part refers to this type.
 final class ControllerServer: LoopService {
-    static let tickInterval = Nanoseconds.milliseconds(25)
-    static let leaseDuration = Nanoseconds.seconds(3)
-    static let housekeepingInterval = Nanoseconds.milliseconds(500)
-    /// A follower of the map with this much unsent is cut off; it asks for the map when it is back.
-    static let followerBytesMax = 64 << 20
+    private static let tickInterval = Nanoseconds.milliseconds(25)
+    private static let housekeepingInterval = Nanoseconds.milliseconds(500)
 
-    /// Before a controller that resigned, though it still leads the metadata group, acts again.
-    static let retryInterval = Nanoseconds.milliseconds(500)
-    /// Before one that failed for lack of room, descriptors or threads starts over.
-    private static let lackInterval = Nanoseconds.seconds(2)
-
-    let settings: ControllerServerSettings
-    let verbs = AdminVerb.all
-    let loop: EventLoop
-    let log: ComponentLog
-    let metrics: ControllerMetrics
-    let pages: ControllerPages
-    private let onFailure: (DatabaseError) -> Void
-    /// Begins this program again; told why.
-    let reexecute: (String) -> Void
-    let home: any MetadataBackend
-    /// The same, when the metadata is replicated among the controllers.
-    let quorum: MetadataRaftNode?
-    private let takeOverDuration: DurationHistogram
-    /// Nil when no backup is asked for.
-    private(set) var backup: BackupManager?
-    /// Likewise of the data.
-    private(set) var dataBackup: DataBackupManager?
-    private(set) lazy var siteRestores = SiteRestores(self)
-    private(set) lazy var splitChecks = SplitChecks(self)
-    /// Not behind the snapshots: nobody acts until this one is done.
-    private let jobs: BackgroundJobs
-    let maps: MapFeed
-    let copies: ClusterCopies
-    let heat: HeatStore
-    /// Standbys keep it too.
-    var telemetry: ClusterTelemetry
-    let desk: ConsoleState
-    private let warm: WarmShards
-    let transport: RPCTransport
+    let core: CoreDriver
+    let peers: ControllerPeers
+    let requests: PendingRequests
     let keyring: Keyring
-    /// Nil when the metadata is not in etcd.
-    let certificates: CertificateWatch?
-    /// To the active controller, while this one stands by.
-    var clockLink: ClockLink?
-    private var listener: RPCServer?
-    private(set) var controller: Controller?
-    private(set) var sessions = SessionTable()
-    /// Where others reach this machine; nil until one of them came, or the settings say it.
-    var ownHost: String?
-    /// Rises with every attempt to act: answers of the store to an earlier one are dropped.
-    private(set) var attempt: UInt64 = 0
-    /// The leadership (`MetadataBackend`) in which this controller acts or is about to.
-    private var attemptTerm: UInt64?
-    private var leadsSince = Instant.origin
-    var requesters = Requesters()
-    var auditBook = AuditState()
-    var moves = MoveState()
-    var levels = DaemonVersions()
-    var look = ObservedSecurity()
-    var quotaFeed = QuotaFeed()
-    let health: HealthReporter
-    var controllerTargets = TargetMemory()
-    var ownSeal = RootSecretKeys()
-    let passwords: PasswordQueue
-    let securityMetrics: SecurityMetrics
-    /// Brings the seal to other controllers.
-    private(set) lazy var courier = RootSecretClient(self)
-    private var lease: LeaseID = .none
-    private var connectionsIssued: UInt64 = 0
-    private(set) var isStopping = false
-    private var hasFailed = false
-    /// The core gives up: what it answers now may have been carried out.
-    private(set) var isResigning = false
-    /// What steps have said, in their order, until the last of it was carried out.
-    private var due: [(effect: ControllerEffect, isResigning: Bool)] = []
-    /// Sees each step of the core before its effects are carried out, to check invariants.
-    var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
 
-    /// `onFailure` is told once why this process can act no more.
+    private let settings: ControllerServerSettings
+    private let log: ComponentLog
+    private let metrics: ControllerMetrics
+    private let securityMetrics: SecurityMetrics
+    private let takeOverDuration: DurationHistogram
+    private let pages: ControllerPages
+    private let election: Election
+    private let migrations: MigrationService
+    private let upgrades: UpgradeCoordinator
+    private let sessions: SessionTable
+    private let frames: FrameDispatcher
+    private let maps: MapFeed
+    private let quotas: QuotaFeed
+    private let clocks: ClockMonitor
+    private let security: SecurityMonitor
+    private let logins: LoginService
+    private let audit: AuditLog
+    private let admin: AdminService
+    private let console: ConsoleService
+    private let backups: BackupServices
+    private let siteRestores: SiteRestores
+    private let health: HealthReporter
+    private let heat: HeatStore
+    private let source: ViewSource
+    private let etcdCertificates: CertificateWatch?
+    private var scrapeTargets = ScrapeTargetFinder()
+    private var listener: RPCServer?
+
+    /// `reexecute` restarts the program. `onFailure` is called at most once, when the process must end.
     init(
         settings: ControllerServerSettings, credentials: Credentials, loop: EventLoop,
-        log: ComponentLog, metrics: ControllerMetrics, quorumMetrics: MetadataRaftMetrics,
-        backupMetrics: BackupMetrics,
-        pages: ControllerPages, registry: MetricsRegistry, reexecute: @escaping (String) -> Void,
-        onFailure: @escaping (DatabaseError) -> Void
+        log: ComponentLog, metrics: ControllerMetrics, raftMetrics: MetadataRaftMetrics,
+        backupMetrics: BackupMetrics, pages: ControllerPages, registry: MetricsRegistry,
+        reexecute: @escaping (String) -> Void, onFailure: @escaping (DatabaseError) -> Void
     ) throws(DatabaseError) {
         self.settings = settings
-        ownHost = Self.ownHost(by: settings)
-        self.loop = loop
         self.log = log
         self.metrics = metrics
         self.pages = pages
-        self.onFailure = onFailure
-        self.reexecute = reexecute
-        // Before the transport's: what the store answers goes out in the same turn.
+        takeOverDuration = raftMetrics.takeOver
+        // This handler precedes the transport's, so that the store's responses leave in the same turn.
         var endTurn: () -> Void = {}
         loop.onTurnEnd { endTurn() }
-        transport = RPCTransport(loop: loop)
+        let transport = RPCTransport(loop: loop)
         keyring = Keyring(credentials, loop: loop, log: log)
         keyring.secure(transport)
-        jobs = BackgroundJobs(loop)
-        telemetry = ClusterTelemetry(
-            now: loop.now,
-            wallClock: Timestamp(milliseconds: EventLoop.wallClockNanoseconds() / 1_000_000))
-        maps = MapFeed(loop)
-        copies = ClusterCopies(loop)
         heat = HeatStore(directory: settings.dataDirectory, loop: loop, log: log)
-        desk = ConsoleState(loop)
-        warm = WarmShards(loop)
-        passwords = PasswordQueue(loop)
         securityMetrics = SecurityMetrics(registry)
-        health = HealthReporter(registry, exportsNames: settings.exportsNames)
+        let healthMetrics = HealthMetrics(registry)
+
+        // The metadata, and the core that it elects.
         var hello: () -> Hello = {
             preconditionFailure(
                 "internal error: a connection was opened before the controller started")
         }
-        takeOverDuration = quorumMetrics.takeOver
-        if let wanted = settings.etcd {
-            quorum = nil
-            home = try EtcdNode(
-                settings: wanted, loop: loop, log: log, metrics: EtcdMetrics(registry))
+        let backend: any MetadataBackend
+        if let etcd = settings.etcd {
+            backend = try EtcdNode(
+                settings: etcd, loop: loop, log: log, metrics: EtcdMetrics(registry))
         } else {
-            let node = try MetadataRaftNode(
+            backend = try MetadataRaftNode(
                 settings: settings.quorum, loop: loop, transport: transport, log: log,
-                metrics: quorumMetrics, controllerMetrics: metrics, hello: { hello() })
-            quorum = node
-            home = node
+                metrics: raftMetrics, controllerMetrics: metrics, hello: { hello() })
         }
-        certificates = settings.etcd.map {
+        etcdCertificates = settings.etcd.map {
             CertificateWatch(
                 CertificateWatch.files(of: $0.etcd), loop: loop, log: log, registry: registry)
         }
-        let home = home
-        endTurn = { [unowned self] in
-            storeAudit()
-            home.endTurn()
-        }
-        hello = { [unowned self] in self.hello() }
-        home.onChange = { [unowned self] in leadershipChanged() }
-        home.onFailure = { [unowned self] in fail($0) }
-        home.onMove = { [unowned self] in follow($0) }
-        if let wanted = settings.backup {
-            let service = try BackupService(
-                to: wanted.destination, keys: wanted.keys, settings: wanted.settings, loop: loop,
-                log: log,
-                metrics: backupMetrics
-            ) { [unowned self] in receive($0) }
-            backup = BackupManager(service, loop)
+        core = CoreDriver(
+            name: settings.core.name, loop: loop, backend: backend,
+            address: AdvertisedAddress(settings.ownAddress))
+        election = Election(core: core, settings: settings.core, log: log)
+        peers = ControllerPeers(
+            core: core, transport: transport, adminAddress: settings.adminAddress,
+            adminScheme: settings.adminScheme)
+        let errors = FatalErrors(
+            core: core, metrics: metrics, log: log, reexecute: reexecute, onFailure: onFailure)
+
+        // Backups.
+        var metadataBackup: MetadataBackupManager?
+        if let backup = settings.backup {
+            metadataBackup = try MetadataBackupManager(
+                backup, core: core, metrics: backupMetrics, log: log
+            ) { [election] in election.isFrozen }
         }
         let dataMetrics = DataBackupMetrics(registry)
-        dataBackup = settings.dataBackup.map { DataBackupManager($0, metrics: dataMetrics, loop) }
+        let dataBackup = settings.dataBackup.map {
+            DataBackupManager($0, metrics: dataMetrics, loop)
+        }
+        backups = BackupServices(core: core, metadata: metadataBackup, data: dataBackup)
+        siteRestores = SiteRestores(core: core, keyring: keyring, dataBackup: dataBackup)
+
+        // Requests, and what is sent to nodes and routers.
+        source = ViewSource(core: core, metadataBackup: metadataBackup, dataBackup: dataBackup)
+        sessions = SessionTable(core.address)
+        audit = AuditLog(core: core)
+        requests = PendingRequests(
+            core: core, sessions: sessions, audit: audit, source: source,
+            tableRequests: metrics.tableRequests)
+        maps = MapFeed(core: core, sessions: sessions, didCatchUp: requests.submitHeld)
+        quotas = QuotaFeed(core: core, sessions: sessions)
+        clocks = ClockMonitor(
+            core: core, sessions: sessions, peers: peers, offset: metrics.clockOffset)
+
+        // Security.
+        let dials = DialThrottle()
+        let rootSecret = RootSecretExchange(
+            core: core, keyring: keyring, peers: peers, dials: dials, log: log)
+        security = SecurityMonitor(
+            core: core, sessions: sessions, keyring: keyring, rootSecret: rootSecret, dials: dials,
+            metrics: securityMetrics, log: log)
+        logins = LoginService(
+            core: core, audit: audit, failedLogins: securityMetrics.failedLogins, log: log)
+        let certificates = CertificateService(
+            core: core, sessions: sessions, requests: requests, rootSecret: rootSecret,
+            logins: logins, audit: audit, metrics: securityMetrics)
+
+        // Upgrades, migrations and health.
+        upgrades = UpgradeCoordinator(
+            core: core, sessions: sessions, peers: peers, defaultWait: settings.core.upgradeAfter,
+            versionGauge: metrics.level, offerSecurity: security.offerInitialState)
+        migrations = MigrationService(
+            core: core, election: election, peers: peers, audit: audit, backup: metadataBackup,
+            settings: settings, errors: errors, log: log, reexecute: reexecute)
+        health = HealthReporter(
+            core: core, source: source,
+            facts: HealthFacts(
+                core: core, settings: settings, sessions: sessions, peers: peers, keyring: keyring,
+                rootSecret: rootSecret, etcdCertificates: etcdCertificates, backups: backups),
+            metrics: healthMetrics, irreplaceable: metrics.irreplaceable)
+
+        // Admin verbs, and the transports that reach them.
+        let context = AdminContext(core: core, source: source, requests: requests, audit: audit)
+        let splitChecks = SplitChecks(core: core, sessions: sessions)
+        let watermarks = Watermarks(core: core)
+        let daemonPages = DaemonPages(sessions: sessions, keyring: keyring)
+        let handlers = VerbHandlers(
+            context: context,
+            status: StatusVerbs(
+                context: context, health: health, sessions: sessions, peers: peers, backups: backups
+            ),
+            operations: OperationVerbs(
+                context: context, splitChecks: splitChecks, keyring: keyring),
+            quotas: QuotaVerbs(context: context, feed: quotas),
+            upgrades: UpgradeVerbs(context: context, upgrades: upgrades, sessions: sessions),
+            roster: RosterVerbs(context: context, peers: peers), migrations: migrations,
+            metadataBackup: MetadataBackupVerbs(context: context, backups: backups),
+            dataBackup: DataBackupVerbs(context: context, backups: backups),
+            tableRestores: TableRestores(
+                context: context, backups: backups, watermarks: watermarks,
+                siteRestores: siteRestores, keyring: keyring),
+            siteRestores: siteRestores,
+            keyReads: KeyReadVerbs(
+                context: context, backups: backups, watermarks: watermarks, sessions: sessions,
+                keyring: keyring),
+            security: SecurityVerbs(
+                context: context, keyring: keyring, monitor: security, rootSecret: rootSecret),
+            rootSecret: rootSecret,
+            heat: HeatVerbs(context: context, heat: heat, pages: daemonPages),
+            load: LoadVerbs(context: context, pages: daemonPages),
+            series: SeriesVerbs(context: context, health: health),
+            runbooks: RunbookVerbs(context: context, health: health),
+            whatIf: WhatIfVerbs(core: core, peers: peers, log: log))
+        admin = AdminService(
+            core: core, sessions: sessions, keyring: keyring, audit: audit, handlers: handlers,
+            log: log)
+        console = ConsoleService(
+            core: core, sessions: sessions, peers: peers, keyring: keyring, admin: admin,
+            logins: logins, audit: audit, pages: pages,
+            gateway: APIGateway(
+                core: core, peers: peers, keyring: keyring, admin: admin, requests: requests,
+                logins: logins, log: log))
+        frames = FrameDispatcher(
+            core: core, sessions: sessions, metadataRaft: peers.metadataRaft, maps: maps,
+            quotas: quotas, requests: requests, admin: admin, certificates: certificates,
+            security: security, health: health, splitChecks: splitChecks,
+            keyReads: dataBackup?.keyReads)
+
+        endTurn = { [unowned self] in
+            audit.flush()
+            core.backend.endTurn()
+        }
+        hello = { [unowned peers] in peers.hello() }
+        core.perform = { [unowned self] in perform($0) }
+        backend.onChange = { [unowned election] in election.leadershipChanged() }
+        backend.onFailure = { [unowned errors] in errors.fail($0) }
+        backend.onMove = { [unowned migrations] in migrations.follow($0) }
+        election.hasMetadataMoved = { [unowned migrations] in migrations.followMarker() }
+        election.onChangeWhileFrozen = { [unowned migrations] in migrations.leadershipChanged() }
+        election.onStandDown = { [unowned self] in didStandDown($0) }
+        election.onFailure = errors.fail
     }
 
-    /// Joins the metadata group, and listens.
+    // MARK: Lifecycle
+
+    /// Listens, and joins the metadata group.
     func start() throws(DatabaseError) {
-        listener = try RPCServer(
-            transport: transport, address: settings.rpcAddress,
-            hello: { [unowned self] in hello() },
-            accept: { [unowned self] in accept($0) })
-        if let listener {
-            log.notice("listens", [LogField("address", listener.localAddress)])
-        }
-        keyring.start { [unowned self] in controllersToAsk }
-        try home.start()
-        openConsole()
-        loop.schedule(after: Self.tickInterval, repeating: Self.tickInterval) { [unowned self] in
-            tick()
-        }
-        loop.schedule(
-            after: Self.housekeepingInterval, repeating: Self.housekeepingInterval
-        ) { [unowned self] in housekeep() }
-        loop.schedule(after: Self.targetsInterval, repeating: Self.targetsInterval) {
-            [unowned self] in publishTargets()
-        }
-        loop.schedule(after: Self.findingsInterval, repeating: Self.findingsInterval) {
-            [unowned self] in noteFindings()
-        }
-        loop.schedule(after: HealthReporter.interval, repeating: HealthReporter.interval) {
-            [unowned self] in health.refresh(self)
-        }
+        let listener = try RPCServer(
+            transport: peers.transport, address: settings.rpcAddress,
+            hello: { [unowned peers] in peers.hello() },
+            accept: { [unowned frames] in frames.accept($0) })
+        self.listener = listener
+        log.notice("listens", [LogField("address", listener.localAddress)])
+        keyring.start { [unowned self] in certificateIssuers }
+        try core.backend.start()
+        console.start()
+        every(Self.tickInterval) { $0.tick() }
+        every(Self.housekeepingInterval) { $0.housekeep() }
+        every(ScrapeTargetFinder.interval) { $0.publishTargets() }
+        every(HealthReporter.findingsInterval) { $0.health.logFindings(alerts: $0.pages.alerts) }
+        every(HealthReporter.interval) { $0.health.refresh() }
         housekeep()
     }
 
-    /// Says goodbye, hands the metadata group over and ends the loop.
+    private func every(_ interval: Nanoseconds, _ body: @escaping (ControllerServer) -> Void) {
+        core.loop.schedule(after: interval, repeating: interval) { [unowned self] in body(self) }
+    }
+
+    /// The controllers that this one may ask for a certificate, with the active one first.
+    private var certificateIssuers: [SocketAddress] {
+        let leader = core.backend.leader.flatMap { try? SocketAddress.parse($0.address) }
+        return ([leader].compactMap(\.self) + settings.joinsAt).filter {
+            $0.description != core.address.text
+        }
+    }
+
+    /// Closes the connections, transfers the leadership and ends the loop.
     func stop() {
-        guard !isStopping else { return }
-        standDown(DatabaseError(.unavailable, "the controller is shutting down"))
-        stopBackup()
-        isStopping = true
+        guard !core.isStopping else { return }
+        election.standDown(DatabaseError(.unavailable, "the controller is shutting down"))
+        backups.metadata?.stop()
+        core.stop()
         listener?.close()
         for session in sessions.values {
             session.connection.close(DatabaseError(.unavailable, "the controller is shutting down"))
         }
-        let isHandingOver = home.handOver()
-        // A moment for the goodbyes to leave and for the successor to win.
-        loop.schedule(after: .milliseconds(isHandingOver ? 250 : 50)) { [loop] in loop.stop() }
+        let isHandingOver = core.backend.handOver()
+        // The delay lets the last frames leave and the successor win its election.
+        core.loop.schedule(after: .milliseconds(isHandingOver ? 250 : 50)) { [loop = core.loop] in
+            loop.stop()
+        }
     }
 
-    /// Who acts is asked first.
-    private var controllersToAsk: [SocketAddress] {
-        let leader = home.leader.flatMap { try? SocketAddress.parse($0.address) }
-        return ([leader].compactMap(\.self) + settings.joinsAt).filter {
-            $0.description != ownAddress
-        }
+    /// Only the intervals of the metadata backup can be reloaded.
+    func reload(_ settings: Settings) {
+        backups.metadata?.service.settings = BackupSettings(settings)
     }
 
     func close() {
         keyring.close()
-        backup?.close()
-        dataBackup?.close()
+        backups.metadata?.close()
+        backups.data?.close()
         siteRestores.close()
-        moves.migration?.close()
-        moves.jobs?.close()
-        jobs.close()
-        passwords.jobs.close()
+        migrations.close()
+        election.close()
+        logins.close()
         maps.close()
-        copies.close()
+        admin.close()
         heat.close()
-        certificates?.close()
-        warm.close()
-        home.close()
+        etcdCertificates?.close()
+        core.backend.close()
     }
 
-    // MARK: Acting and standing by
+    // MARK: Effects of the core
 
-    /// Acts when this replica has come to lead the metadata group, stands down when it does not any more.
-    func leadershipChanged() {
-        guard !isStopping else { return }
-        guard !moves.isFrozen else { return moves.migration?.leadershipChanged() ?? () }
-        guard let leadership = home.leadership else {
-            if attemptTerm != nil {
-                let reason = home.obstacle ?? "this controller does not lead the metadata group"
-                standDown(DatabaseError(.notLeader, reason))
-            }
-            return
-        }
-        guard attemptTerm != leadership else { return }
-        if attemptTerm != nil {
-            standDown(
-                DatabaseError(.notLeader, "a new leader election started among the controllers"))
-        }
-        attemptTerm = leadership
-        leadsSince = loop.now
-        takeOver()
-    }
-
-    /// Ends the leases of controllers before this one, for they can store nothing any more, then reads
-    /// everything and begins.
-    private func takeOver() {
-        guard let store = home.metadata, !isStopping else { return }
-        attempt += 1
-        let number = attempt
-        lease = .none
-        store.range(prefix: Bytes("controller/".utf8)) { [unowned self] result in
-            guard number == attempt else { return }
-            guard case .success(let snapshot) = result else { return couldNotRead(result) }
-            // Before anything is changed: the metadata may have left.
-            if followMark() { return }
-            for record in snapshot.records where record.lease != .none {
-                store.revoke(record.lease) { _ in }
-            }
-            store.grantLease(ttl: Self.leaseDuration, now: loop.now) { [unowned self] in
-                guard number == attempt else { return }
-                guard case .success(let granted) = $0 else { return couldNotRead($0) }
-                lease = granted
-                read(number)
-            }
-        }
-    }
-
-    /// Either the leadership is gone too, and this is dropped, or it is tried again in a moment.
-    private func couldNotRead<Value>(_ result: Result<Value, MetadataError>) {
-        guard case .failure(let error) = result else { return }
-        resigned(DatabaseError(.unavailable, error.description))
-    }
-
-    /// Builds the core from this controller's copy of the state, off the loop: with a million shards that
-    /// were not decoded before it takes a second, and a leader that is silent for so long is no leader
-    /// any more.
-    private func read(_ number: UInt64) {
-        guard let state = home.state else { return }
-        let candidate = home.clusterCandidate
-        let (core, lease, now) = (settings.core, lease, loop.now)
-        let standby = warm.shards(at: state.revision)
-        jobs.run("take-over") { () throws(DatabaseError) -> Controller in
-            try Controller(
-                settings: core,
-                snapshot: MetadataSnapshot(
-                    revision: state.revision,
-                    records: standby == nil
-                        ? state.range(prefix: [])
-                        : state.range(without: StandbyShards.prefix)),
-                standby: standby, lease: lease, clusterCandidate: candidate, now: now)
-        } _: { [unowned self] result in
-            guard number == attempt, !isStopping else { return }
-            switch result {
-            // No thread for it: that passes.
-            case .failure(let error) where error.code == .unavailable: resigned(error)
-            case .failure(let error): fail(error)
-            case .success(let read):
-                guard home.state?.revision == state.revision else {
-                    return self.read(number)
-                }
-                controller = read
-                tellClock()
-                step(.start)
-            }
-        }
-    }
-
-    /// Acts no more, if it did: whoever waits is answered, and who is connected is told.
-    func standDown(_ reason: DatabaseError) {
-        step(.leaseLost)
-        guard attemptTerm != nil else { return }
-        attempt += 1
-        attemptTerm = nil
-        controller = nil
-        maps.forget()
-        dataBackup?.standDown()
-        // Of metadata that moves the last revisions are stored too.
-        if !moves.isFrozen { stopBackup() }
-        auditBook = AuditState()
-        quotaFeed = QuotaFeed()
-        health.standDown()
-        metrics.standDown()
-        securityMetrics.standDown()
-        log.notice(
-            "stands by", [LogField("reason", reason.message)], event: .controllerStandsBy)
-        for session in sessions.values { session.stands(standing) }
-    }
-
-    /// The core gave up. While this replica leads the metadata group nobody else can act, so it
-    /// starts over in a moment.
-    private func resigned(_ error: DatabaseError) {
-        guard attemptTerm != nil, !isStopping else { return }
-        log.warning("resigns", [LogField("reason", error.message)])
-        controller = nil
-        standDown(error)
-        loop.schedule(after: Self.retryInterval) { [unowned self] in leadershipChanged() }
-    }
-
-    // MARK: The core
-
-    func step(_ event: ControllerEvent) {
-        guard controller != nil, !isStopping else { return }
-        var effects = ControllerEffects()
-        controller?.step(event, now: loop.now, into: &effects)
-        stepObserver?(event, effects.list)
-        let isResigning = controller?.hasResigned ?? false
-        due += effects.list.map { ($0, isResigning) }
-        // In a step that an effect has caused: behind what came before it, so that transactions keep their order.
-        guard due.count == effects.list.count else { return }
-        var index = 0
-        while index < due.count {
-            self.isResigning = due[index].isResigning
-            carryOut(due[index].effect)
-            index += 1
-        }
-        due.removeAll(keepingCapacity: true)
-        self.isResigning = false
-    }
-
-    private func carryOut(_ effect: ControllerEffect) {
+    private func perform(_ effect: ControllerEffect) {
         switch effect {
-        case .store(let transaction, let ticket):
-            let number = attempt
-            home.metadata?.commit(transaction) { [unowned self] in
-                guard number == attempt else { return }
-                switch $0 {
-                case .success(let revision): step(.stored(ticket, revision))
-                case .failure(.failed(let error)): step(.storeFailed(ticket, error))
-                case .failure(let error):
-                    step(.storeFailed(ticket, DatabaseError(.fenced, error.description)))
-                }
-            }
-        case .acting(let term):
-            metrics.isServing.set(1)
-            let took = loop.now - leadsSince
-            takeOverDuration.observe(took)
-            log.notice(
-                "acts",
-                [LogField("term", term), LogField("after_ms", took.count / 1_000_000)],
-                event: .controllerActs)
-            for session in sessions.values { session.stands(standing) }
-            if let state = controller?.security.state, state.number > 0 { tell(state) }
-            // Before routers that were waiting get their first map.
-            sendQuotaShares()
-            observeRouters()
-            startBackup()
-            sayNotMoved()
+        case .store(let transaction, let ticket): election.commit(transaction, ticket)
+        case .acting(let term): didBecomeActive(in: term)
         case .standBy(let holder):
-            resigned(DatabaseError(.fenced, "\(holder) holds the active controller's lease"))
-        case .resign(let error): resigned(error)
+            election.resigned(
+                DatabaseError(.fenced, "\(holder) holds the active controller's lease"))
+        case .resign(let error): election.resigned(error)
         case .admit(let connection, let admission):
             sessions[connection]?.connection.send(.registered) { admission.encode(into: &$0) }
         case .reject(let connection, let error): sessions[connection]?.connection.close(error)
@@ -423,18 +311,19 @@ final class ControllerServer: LoopService {
             for piece in commands.pieces() {
                 sessions[connection]?.connection.send(.nodeCommands) { piece.encode(into: &$0) }
             }
-        case .publish(let update): publish(update)
-        case .answer(let request, let error): answer(request, error)
-        case .number(let request, let number): answer(request, number)
-        case .operationAnswer(let request, let result): answer(request, result)
-        case .backUp(let id): backUp(id)
-        case .verifyBackup(let id): verifyBackup(id)
-        case .verifyNoMore(let id): verifyNoMore(id)
-        case .storeCatalogue(let id): storeCatalogue(id)
-        case .verifyData(let id): verifyData(id)
-        case .levels: tellLevels()
-        case .security(let state): tell(state)
-        case .securityAnswer(let request, let result): answerSecurity(request, result)
+        case .publish(let update): maps.publish(update)
+        case .answer(let request, let error): requests.respond(to: request, error)
+        case .number(let request, let number): requests.respond(to: request, number: number)
+        case .operationAnswer(let request, let result):
+            requests.respond(to: request, operation: result)
+        case .backUp(let id): backups.backUpMetadata(id)
+        case .verifyBackup(let id): backups.verifyMetadata(id)
+        case .verifyNoMore(let id): backups.cancelVerification(id)
+        case .storeCatalogue(let id): backups.storeCatalogue(id)
+        case .verifyData(let id): backups.verifyData(id)
+        case .levels: upgrades.announce()
+        case .security(let state): security.distribute(state)
+        case .securityAnswer(let request, let result): requests.respond(to: request, grant: result)
         case .heat(let count): heat.take(count)
         case .decided(let text):
             // The text may quote a hot key or a shard boundary.
@@ -445,100 +334,89 @@ final class ControllerServer: LoopService {
         }
     }
 
-    private func tellClock() {
-        step(.clock(EventLoop.wallClockNanoseconds() / 1_000_000))
+    private func didBecomeActive(in term: Term) {
+        metrics.isServing.set(1)
+        let took = core.loop.now - election.leadsSince
+        takeOverDuration.observe(took)
+        log.notice(
+            "acts",
+            [LogField("term", term), LogField("after_ms", took.count / 1_000_000)],
+            event: .controllerActs)
+        for session in sessions.values { session.sendRole(of: core) }
+        if let state = core.controller?.security.state, state.number > 0 {
+            security.distribute(state)
+        }
+        // Routers that were waiting get their quotas before their first map.
+        quotas.sendShares()
+        core.observeRouters(in: sessions)
+        backups.metadata?.start()
+        migrations.auditFailure()
     }
 
-    /// The store failed, or holds what cannot be read.
-    func fail(_ error: DatabaseError) {
-        guard !isStopping, !hasFailed else { return }
-        hasFailed = true
+    private func didStandDown(_ reason: DatabaseError) {
+        maps.forget()
+        backups.data?.standDown()
+        // During a migration the backup goes on, because it must store the last revisions.
+        if !election.isFrozen { backups.metadata?.stop() }
+        audit.standDown()
+        quotas.standDown()
+        health.standDown()
         metrics.standDown()
-        log.error(
-            "fatal error: the controller cannot continue", [LogField("reason", error.message)])
-        guard error.fault?.isPassing == true else { return onFailure(error) }
-        loop.schedule(after: Self.lackInterval) { [reexecute] in reexecute(error.message) }
+        securityMetrics.standDown()
+        log.notice(
+            "stands by", [LogField("reason", reason.message)], event: .controllerStandsBy)
+        for session in sessions.values { session.sendRole(of: core) }
     }
+
+    // MARK: Timers
 
     private func tick() {
-        let started = loop.now
-        lookForMove()
-        hurryFounding()
-        step(.tick)
-        metrics.tickDuration.observe(loop.now - started)
+        let started = core.loop.now
+        migrations.restartIfMoved()
+        upgrades.advanceBootstrap()
+        core.step(.tick)
+        metrics.tickDuration.observe(core.loop.now - started)
         metrics.lastTick.set(Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
     }
 
     private func housekeep() {
-        guard !isStopping else { return }
-        askForMove()
-        quorum?.correctRoster(own: ownAddress)
-        home.updateMetrics()
-        maps.forgetUnused(now: loop.now)
-        metrics.hasLeader.set(home.leader == nil ? 0 : 1)
-        metrics.connections.set(Int64(sessions.count))
-        compareClocks()
-        checkFormatVersions()
-        observeRouters()
-        lookAtSecurity()
-        sendQuotaShares()
-        keepHeat()
-        pages.publish(self)
-        keepConsole()
-        auditFailedLogins()
-        guard let store = home.metadata, let state = home.state else { return }
+        guard !core.isStopping else { return }
+        migrations.pollPeers()
+        peers.metadataRaft?.correctRoster(own: core.address.text)
+        core.backend.updateMetrics()
+        maps.forgetUnused(now: core.loop.now)
+        metrics.hasLeader.set(core.backend.leader == nil ? 0 : 1)
+        metrics.connections.set(Int64(sessions.values.count))
+        clocks.compare()
+        upgrades.check()
+        core.observeRouters(in: sessions)
+        security.check()
+        quotas.sendShares()
+        heat.advance(cluster: core.backend.cluster)
+        heat.replicate(from: peers)
+        pages.publish(core, sessions: sessions.values)
+        console.maintain()
+        audit.summarizeFailedLogins()
+        guard let store = core.backend.metadata, let state = core.backend.state else { return }
         metrics.revision.set(Int64(state.revision.rawValue))
         metrics.storeRecords.set(Int64(state.records.count))
         metrics.storeBytes.set(Int64(state.records.memoryBytes))
-        if attemptTerm == nil { warm.follow(store, state) }
-        // Whoever waits for it is answered, and who comes hears why.
-        if quorum?.lackOfRoom != nil { step(.leaseLost) }
-        if attemptTerm != nil, lease != .none {
-            let number = attempt
-            store.keepAlive(lease, now: loop.now) { [unowned self] in
-                guard number == attempt else { return }
-                if case .failure = $0 { step(.leaseLost) }
-            }
-        }
-        keepDataBackup()
-        updateBackupFormat()
-        guard let controller else { return }
-        tellClock()
+        election.maintain(store, state, isOutOfSpace: peers.metadataRaft?.lackOfRoom != nil)
+        siteRestores.expire()
+        backups.maintainData(sessions)
+        backups.metadata?.updateFormat()
+        guard let controller = core.controller else { return }
+        core.sendWallClock()
         metrics.update(
-            controller, progress: views(of: controller).percents(), now: loop.now,
+            controller, progress: source.views(of: controller).percents(), now: core.loop.now,
             wallClock: EventLoop.wallClockNanoseconds())
     }
 
-    // MARK: Connections
-
-    func hello() -> Hello {
-        Hello(
-            role: .controller, cluster: home.cluster,
-            node: home.helloNode, name: settings.core.name,
-            // The second is for nodes, which send browsers here.
-            addresses: [settings.adminAddress, settings.adminScheme], version: BuildInfo.version,
-            levels: .own(from: rise.admitted), supportsTelemetry: true)
-    }
-
-    func issueConnection() -> ConnectionID {
-        connectionsIssued += 1
-        return ConnectionID(connectionsIssued)
-    }
-
-    private func accept(_ connection: RPCConnection) -> ControllerSession {
-        let session = ControllerSession(
-            id: issueConnection(), connection: connection, server: self)
-        sessions.add(session)
-        return session
-    }
-
-    func closed(_ session: ControllerSession) {
-        sessions.remove(session)
-        dataBackup?.keyReads.end(session.id)
-        quotaFeed.remove(session.id)
-        step(.connectionClosed(session.id))
-        if session.isStopping, let router = router(on: session) {
-            step(.routers(.stopped(RouterIdentity(router))))
-        }
+    private func publishTargets() {
+        guard let state = core.backend.state else { return }
+        pages.publish(
+            targets: scrapeTargets.targets(
+                in: state, routers: upgrades.unstoredRouters, controllers: peers.views(),
+                now: core.loop.now))
     }
 }

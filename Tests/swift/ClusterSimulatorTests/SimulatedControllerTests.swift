@@ -61,14 +61,14 @@ import Testing
         standby.crash()
         try cluster.run(for: .seconds(3))
         for round in 1...30 { try setName("round-\(round)", in: cluster) }
-        let revision = try #require(cluster.activeController?.server?.home.state?.revision)
+        let revision = try #require(cluster.activeController?.server?.core.backend.state?.revision)
         let installed = cluster.recorder.coverage["controller.snapshotInstalled"]
         standby.start()
         try cluster.wait("a snapshot") {
             cluster.recorder.coverage["controller.snapshotInstalled"] > installed
         }
         standby.restart()
-        #expect(try #require(standby.server?.home.state?.revision) >= revision)
+        #expect(try #require(standby.server?.core.backend.state?.revision) >= revision)
     }
 
     @Test func crashAndShutdownFreeTheServer() throws {
@@ -78,7 +78,7 @@ import Testing
             try setName("a", in: cluster)
             let active = try #require(cluster.activeController)
             weak let server = active.server
-            weak let backend = active.server?.quorum
+            weak let backend = active.server?.peers.metadataRaft
             end(active)()
             try cluster.wait("the exit") { !active.process.isRunning }
             #expect(server == nil && backend == nil)

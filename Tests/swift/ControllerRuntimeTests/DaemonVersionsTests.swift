@@ -14,7 +14,7 @@ import WireProtocol
     @Test func aRouterAtANewAddressTakesThePlaceOfTheOldOne() {
         var state = DaemonVersions()
         func known(after seconds: UInt64, _ connected: [Hello]) -> [String] {
-            state.note(connected, keeping: .seconds(60), now: Instant.origin + .seconds(seconds))
+            state.record(connected, keeping: .seconds(60), now: Instant.origin + .seconds(seconds))
             return state.routers.keys.sorted()
         }
         let (one, other) = (router("a", at: 1), router("b", at: 2))

@@ -25,11 +25,11 @@ import Testing
         let (one, other) = (
             ScrapeTarget(name: "b", address: "h:1"), ScrapeTarget(name: "a", address: "h:2")
         )
-        memory.note([one, other], now: start)
-        memory.note([ScrapeTarget(name: "a", address: "h:3")], now: start + .seconds(80_000))
+        memory.record([one, other], now: start)
+        memory.record([ScrapeTarget(name: "a", address: "h:3")], now: start + .seconds(80_000))
         #expect(memory.targets.map(\.address) == ["h:3", "h:1"])
         // One whose address is not known now keeps the one that it had.
-        memory.note([ScrapeTarget(name: "a", address: "")], now: start + .seconds(90_000))
+        memory.record([ScrapeTarget(name: "a", address: "")], now: start + .seconds(90_000))
         #expect(memory.targets.map(\.address) == ["h:3"])
     }
 }

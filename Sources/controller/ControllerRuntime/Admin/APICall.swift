@@ -23,6 +23,13 @@ struct APICall<Request: APIRequest> {
 
     func succeed(_ response: Request.Response) { caller.adminSuccess(token, response) }
     func fail(_ error: DatabaseError) { context.fail(error) }
+
+    func finish(_ result: Result<Request.Response, DatabaseError>) {
+        switch result {
+        case .success(let response): succeed(response)
+        case .failure(let error): fail(error)
+        }
+    }
 }
 
 extension APICall where Request: PlannableRequest {

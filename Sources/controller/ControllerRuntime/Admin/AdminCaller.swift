@@ -39,10 +39,6 @@ extension AdminFailure {
     }
 }
 
-extension ControllerServer {
-    func caller(_ id: ConnectionID) -> (any AdminCaller)? { sessions[id] ?? desk.calls[id] }
-}
-
 extension ControllerSession: AdminCaller {
     var principal: Principal { .peer(connection.speaker) }
     var name: String { connection.peer?.name ?? "" }

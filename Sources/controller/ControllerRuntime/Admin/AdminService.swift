@@ -1,15 +1,39 @@
-// Authorizes, audits and dispatches admin requests from every transport.
-
-import ClusterReports
+import AdminAPI
+import AdminHTTP
 import ControllerCore
 import EventLoop
 import KVBase
-import RPC
+import SecurityCore
 import SystemdSupport
+import Trust
 import WireProtocol
 
-extension ControllerServer {
-    func adminRequest(_ bytes: Bytes, _ token: UInt32, of caller: any AdminCaller) {
+/// Authorizes, audits and dispatches admin requests from every transport.
+final class AdminService {
+
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let keyring: Keyring
+    private let audit: AuditLog
+    private let handlers: VerbHandlers
+    private let log: ComponentLog
+    private let verbs = AdminVerb.all
+
+    init(
+        core: CoreDriver, sessions: SessionTable, keyring: Keyring, audit: AuditLog,
+        handlers: VerbHandlers, log: ComponentLog
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.keyring = keyring
+        self.audit = audit
+        self.handlers = handlers
+        self.log = log
+    }
+
+    func close() { handlers.whatIf.close() }
+
+    func receive(_ bytes: Bytes, _ token: UInt32, of caller: any AdminCaller) {
         let request: AdminRequestHeader
         do {
             request = try AdminJSON.decode(bytes)
@@ -18,7 +42,7 @@ extension ControllerServer {
                 token, DatabaseError(.invalidRequest, "not an admin request: \(error)"))
         }
         let verb = verbs.first { $0.name == request.verb }
-        if let verb, let refusal = refusal(of: verb.endpoint, to: caller.principal) {
+        if let verb, let refusal = keyring.state.refusal(of: verb.endpoint, to: caller.principal) {
             // Not audited, or a caller without permissions could flush the audit log.
             log.notice(
                 "an operator's request was refused",
@@ -29,8 +53,8 @@ extension ControllerServer {
             return caller.adminFailure(token, refusal)
         }
         // The active controller may run a later version, and know more verbs.
-        guard verb?.endpoint.isServedByStandby == true || isActing else {
-            return caller.adminFailure(token, notActing, acting: standing.address)
+        guard verb?.endpoint.isServedByStandby == true || core.isActing else {
+            return caller.adminFailure(token, core.notActing, acting: core.standing.address)
         }
         guard let verb else {
             return caller.adminFailure(
@@ -54,31 +78,30 @@ extension ControllerServer {
             // Arguments that do not decode are omitted: they could hold a secret under any name.
             var arguments = (try? prepared.get())?.request.auditedArguments ?? [:]
             arguments["dryRun"] = request.arguments?.dryRun.map(JSONValue.bool)
-            entry = audit(call, arguments: arguments)
+            entry = audit.begin(call, arguments: arguments)
         }
-        if let entry { step(.commanded(entry)) }
+        if let entry { core.step(.commanded(entry)) }
         do throws(DatabaseError) {
-            try prepared.get().run(self, call)
+            try prepared.get().run(handlers, call)
         } catch {
-            auditAnswer(error, token, of: caller.id)
+            audit.finish(error, token, of: caller.id)
             caller.adminFailure(token, error)
         }
-        if entry != nil { step(.commanded(0)) }
+        if entry != nil { core.step(.commanded(0)) }
     }
 
-    func views(of controller: Controller) -> ClusterViews {
-        var views = ClusterViews(
-            controller: controller, now: loop.now,
-            wallClockNanoseconds: EventLoop.wallClockNanoseconds())
-        views.storing = backup?.service.progress.map(SnapshotProgress.init)
-        views.verifying = [backup?.verifications.progress, dataBackup?.verifications.progress]
-            .compactMap(\.self)
-        return views
-    }
-
-    /// Of this controller, which acts.
-    func views() throws(DatabaseError) -> ClusterViews {
-        guard let controller else { throw notActing }
-        return views(of: controller)
+    /// Runs a request that came over HTTP. `message` and the response are those of the admin protocol.
+    func dispatch(
+        _ message: Bytes, from principal: Principal, tool: String,
+        _ request: AdminHTTP.AdminRequest, respond: @escaping (Bytes) -> Void
+    ) {
+        let id = sessions.issueID()
+        let call = HTTPCall(id, principal, tool: tool, request, now: core.loop.now) {
+            [weak sessions] json in
+            sessions?.httpCalls[id] = nil
+            respond(json)
+        }
+        sessions.httpCalls[id] = call
+        receive(message, 0, of: call)
     }
 }

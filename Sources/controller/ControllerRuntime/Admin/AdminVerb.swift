@@ -7,7 +7,7 @@ struct AdminVerb {
     /// A decoded request, ready to be audited and run.
     struct Prepared {
         let request: any APIRequest
-        let run: (ControllerServer, AdminCall) throws(DatabaseError) -> Void
+        let run: (VerbHandlers, AdminCall) throws(DatabaseError) -> Void
     }
 
     static var all: [AdminVerb] { cluster + events + data + security + apiTokens }
@@ -22,14 +22,44 @@ struct AdminVerb {
 
     init<Request: APIRequest>(
         _ type: Request.Type,
-        _ handler: @escaping (ControllerServer) -> (APICall<Request>) throws(DatabaseError) -> Void
+        _ handler: @escaping (VerbHandlers) -> (APICall<Request>) throws(DatabaseError) -> Void
     ) {
         requestType = type
         prepare = { (message) throws(DatabaseError) in
             let request = try Request(message: message)
-            return Prepared(request: request) { (server, context) throws(DatabaseError) in
-                try handler(server)(APICall(request: request, context: context))
+            return Prepared(request: request) { (handlers, context) throws(DatabaseError) in
+                try handler(handlers)(APICall(request: request, context: context))
             }
         }
     }
+}
+
+/// One handler for each family of verbs. The tables in Verbs/Tables choose among them; no handler sees this type.
+struct VerbHandlers {
+    let context: AdminContext
+    let status: StatusVerbs
+    let operations: OperationVerbs
+    let quotas: QuotaVerbs
+    let upgrades: UpgradeVerbs
+    let roster: RosterVerbs
+    let migrations: MigrationService
+    let metadataBackup: MetadataBackupVerbs
+    let dataBackup: DataBackupVerbs
+    let tableRestores: TableRestores
+    let siteRestores: SiteRestores
+    let keyReads: KeyReadVerbs
+    let security: SecurityVerbs
+    let rootSecret: RootSecretExchange
+    let heat: HeatVerbs
+    let load: LoadVerbs
+    let series: SeriesVerbs
+    let runbooks: RunbookVerbs
+    let whatIf: WhatIfVerbs
+
+    var cluster: ClusterVerbs { ClusterVerbs(context: context) }
+    var tables: TableVerbs { TableVerbs(context: context) }
+    var nodes: NodeVerbs { NodeVerbs(context: context) }
+    var events: EventVerbs { EventVerbs(context: context) }
+    var apiTokens: APITokenVerbs { APITokenVerbs(context: context) }
+    var audit: AuditVerbs { AuditVerbs(core: context.core, audit: context.audit) }
 }

@@ -1,5 +1,3 @@
-// The audit log: every request that may change something, before it is carried out, and its answer.
-
 import AdminAPI
 import ClusterReports
 import ControllerCore
@@ -12,15 +10,16 @@ import SecurityCore
 import ShardCore
 import WireProtocol
 
-/// Requests in the audit log whose answers are still to come, and what was read of it.
-struct AuditState {
+/// Records every request that may change something before it runs, and later its response. The entries are stored in
+/// the metadata, through the core.
+final class AuditLog {
     /// A connection may use one token for one request at a time.
-    struct Key: Hashable {
+    private struct Key: Hashable {
         let connection: ConnectionID
         let token: UInt32
     }
 
-    struct Request {
+    private struct Request {
         let number: UInt64
         let caller: String
         let proven: String?
@@ -28,25 +27,38 @@ struct AuditState {
         let verb: String
     }
 
-    /// For look-up only.
-    var open: [Key: Request] = [:]
-    /// Answered in this turn of the loop, not stored yet.
-    var answered: [(request: Request, isDone: Bool, text: String)] = []
-    /// What was read of the log for the story, which open pages of the console ask for every few seconds.
-    var read = AuditedCommands()
-    var failedLogins = FailedLogins()
-}
-
-extension ControllerServer {
     private static let textBytesMax = 4_096
 
-    /// Records an admin request, and returns the number of its entry.
-    func audit(_ call: AdminCall, arguments: [String: JSONValue]) -> UInt64? {
-        audit(call.verb, arguments, call.token, of: call.caller)
+    private let core: CoreDriver
+    /// The requests that have no response yet. For look-up only.
+    private var open: [Key: Request] = [:]
+    /// The responses of this turn of the loop, which are not stored yet.
+    private var finished: [(request: Request, isDone: Bool, text: String)] = []
+    /// Caches the log for the event list, which open console pages request every few seconds.
+    private var cache = AuditedCommands()
+    private var failedLogins = FailedLogins()
+
+    init(core: CoreDriver) {
+        self.core = core
     }
 
-    /// Notes a client's request that came through a router.
-    func audit(
+    func standDown() {
+        (open, finished, cache, failedLogins) = ([:], [], AuditedCommands(), FailedLogins())
+    }
+
+    // MARK: Writing
+
+    func recordFailedLogin(of user: String, from address: SocketAddress, tool: String) {
+        failedLogins.record(user: user, address: address, tool: tool)
+    }
+
+    /// Records an admin request, and returns the number of its entry.
+    func begin(_ call: AdminCall, arguments: [String: JSONValue]) -> UInt64? {
+        begin(call.verb, arguments, call.token, of: call.caller)
+    }
+
+    /// Records a client's request that came through a router.
+    func begin(
         _ request: TableRequest, for origin: RequestOrigin?, _ token: UInt32,
         of session: ControllerSession
     ) {
@@ -82,23 +94,23 @@ extension ControllerServer {
             (verb, arguments) = ("database.flush", ["name": .string(database.tableName)])
         case .confirmMap, .number: return
         }
-        _ = audit(verb, arguments, token, of: session, for: origin)
+        _ = begin(verb, arguments, token, of: session, for: origin)
     }
 
-    private func audit(
+    private func begin(
         _ verb: String, _ arguments: [String: JSONValue], _ token: UInt32,
         of caller: any AdminCaller, for origin: RequestOrigin? = nil
     ) -> UInt64? {
-        guard let request = note(verb, arguments, of: caller, for: origin) else { return nil }
-        auditBook.open[.init(connection: caller.id, token: token)] = request
+        guard let request = append(verb, arguments, of: caller, for: origin) else { return nil }
+        open[.init(connection: caller.id, token: token)] = request
         return request.number
     }
 
-    private func note(
+    private func append(
         _ verb: String, _ arguments: [String: JSONValue], of caller: any AdminCaller,
         for origin: RequestOrigin? = nil
-    ) -> AuditState.Request? {
-        guard isActing, let controller else { return nil }
+    ) -> Request? {
+        guard core.isActing, let controller = core.controller else { return nil }
         // Only a router can name the Redis client; callers must not supply it as arguments.
         var shown = arguments.filter {
             !["secret", "clientUser", "clientAddress"].contains($0.key)
@@ -107,7 +119,7 @@ extension ControllerServer {
         if let address = origin?.address { shown["clientAddress"] = .string(address) }
         let text = JSONValue.object(shown).encoded(pretty: false)
         let proven = controller.level >= .authentication ? caller.principal.auditName : nil
-        let request = AuditState.Request(
+        let request = Request(
             number: controller.auditHead.next,
             caller: Self.cut(caller.name, 128), proven: proven,
             address: caller.address.description, verb: Self.cut(verb, 128))
@@ -116,106 +128,106 @@ extension ControllerServer {
     }
 
     /// Records an issued certificate.
-    func auditAdmission(
+    func recordCertificate(
         of identity: Identity, _ arguments: [String: JSONValue], on caller: any AdminCaller
     ) {
-        guard let request = note("certs.issue", arguments, of: caller) else { return }
-        auditBook.answered.append((request, true, "\(identity) has a certificate"))
+        guard let request = append("certs.issue", arguments, of: caller) else { return }
+        finished.append((request, true, "\(identity) has a certificate"))
     }
 
     /// Records a console login.
-    func auditLogin(of identity: Identity, on caller: any AdminCaller) {
+    func recordLogin(of identity: Identity, on caller: any AdminCaller) {
         let arguments = ["name": JSONValue.string(identity.name)]
-        guard let request = note("console.login", arguments, of: caller) else { return }
-        auditBook.answered.append((request, true, "\(identity) has logged in"))
+        guard let request = append("console.login", arguments, of: caller) else { return }
+        finished.append((request, true, "\(identity) has logged in"))
     }
 
     /// Adds a summary of failed logins, if one is due.
-    func auditFailedLogins() {
-        guard isActing, let number = controller?.auditHead.next,
-            let report = auditBook.failedLogins.takeReport(now: loop.now)
+    func summarizeFailedLogins() {
+        guard core.isActing, let number = core.controller?.auditHead.next,
+            let report = failedLogins.takeReport(now: core.loop.now)
         else { return }
         let arguments = ["name": report.user]
-        let request = AuditState.Request(
+        let request = Request(
             number: number, caller: report.tool, proven: nil, address: report.address.description,
             verb: "login.failed")
         append(
             request,
             .requested(arguments: String(decoding: AdminJSON.encode(arguments), as: UTF8.self)))
-        auditBook.answered.append(
+        finished.append(
             (request, false, "failed logins since the previous summary: \(report.count)"))
     }
 
-    /// Notes the answer to a request, if it is in the log. Stored at the end of the turn, for the
-    /// core may be in the middle of a step.
-    func auditAnswer(
+    /// Records the response to a request that is in the log. It is stored by `flush`, because the core may be in the
+    /// middle of a step.
+    func finish(
         _ error: DatabaseError?, _ token: UInt32, of connection: ConnectionID,
         done text: String = ""
     ) {
         guard
-            let request = auditBook.open.removeValue(
+            let request = open.removeValue(
                 forKey: .init(connection: connection, token: token))
         else { return }
         let text =
             error.map { $0.code == .refused ? $0.message : "\($0.code): \($0.message)" } ?? text
-        auditBook.answered.append((request, error == nil, Self.cut(text, Self.textBytesMax)))
+        finished.append((request, error == nil, Self.cut(text, Self.textBytesMax)))
     }
 
-    /// What the audit log calls a request that is in it and not answered yet.
-    func auditRequest(_ token: UInt32, of connection: ConnectionID) -> MigrationMarker.Request? {
-        auditBook.open[.init(connection: connection, token: token)].map {
+    /// Identifies a request that has no response yet, so that a migration can finish its entry in the new backend.
+    func openRequest(_ token: UInt32, of connection: ConnectionID) -> MigrationMarker.Request? {
+        open[.init(connection: connection, token: token)].map {
             MigrationMarker.Request(
                 number: $0.number, caller: $0.caller, proven: $0.proven, address: $0.address,
                 verb: $0.verb)
         }
     }
 
-    /// Notes that a request which began a move came to nothing.
-    func auditFailure(_ error: DatabaseError, of request: MigrationMarker.Request) {
-        let known = AuditState.Request(
+    /// Records that the migration which a request began has failed.
+    func recordFailure(_ error: DatabaseError, of request: MigrationMarker.Request) {
+        let known = Request(
             number: request.number, caller: request.caller, proven: request.proven,
             address: request.address, verb: request.verb)
-        auditBook.answered.append((known, false, Self.cut(error.message, Self.textBytesMax)))
+        finished.append((known, false, Self.cut(error.message, Self.textBytesMax)))
     }
 
-    func auditAnswer(
+    func finish(
         _ result: Result<OperationID, DatabaseError>, _ token: UInt32, of connection: ConnectionID
     ) {
         switch result {
-        case .success(OperationID.none): auditAnswer(nil, token, of: connection)
-        case .success(let id): auditAnswer(nil, token, of: connection, done: "operation \(id)")
-        case .failure(let error): auditAnswer(error, token, of: connection)
+        case .success(OperationID.none): finish(nil, token, of: connection)
+        case .success(let id): finish(nil, token, of: connection, done: "operation \(id)")
+        case .failure(let error): finish(error, token, of: connection)
         }
     }
 
-    /// Stores the answers of this turn.
-    func storeAudit() {
-        guard !auditBook.answered.isEmpty else { return }
-        let answered = auditBook.answered
-        auditBook.answered.removeAll()
-        for (request, isDone, text) in answered {
+    /// Stores the responses of this turn.
+    func flush() {
+        guard !finished.isEmpty else { return }
+        let due = finished
+        finished.removeAll()
+        for (request, isDone, text) in due {
             append(request, .answered(request: request.number, isDone: isDone, text: text))
         }
     }
 
-    private func append(_ request: AuditState.Request, _ event: AuditEntry.Event) {
-        guard let controller, controller.isActing else { return }
-        step(
+    private func append(_ request: Request, _ event: AuditEntry.Event) {
+        guard let controller = core.controller, controller.isActing else { return }
+        core.step(
             .audit(
                 AuditEntry(
                     after: controller.auditHead,
-                    at: EventLoop.wallClockNanoseconds() / 1_000_000, caller: request.caller,
+                    at: EventLoop.wallClockMillis(), caller: request.caller,
                     proven: request.proven, address: request.address, verb: request.verb,
                     event: event,
                     hash: SHA256.digest)))
     }
 
-    /// As much of the keys as is kept of them.
+    /// Returns only as many keys as an entry can hold.
     private static func shown(_ keys: [Bytes]) -> [String] {
-        var room = textBytesMax
+        var remaining = textBytesMax
         return keys.prefix { key in
-            defer { room -= key.count + 1 }
-            return room > 0
+            defer { remaining -= key.count + 1 }
+            return remaining > 0
         }.map { KeyText.text($0.prefix(textBytesMax)) }
     }
 
@@ -224,40 +236,15 @@ extension ControllerServer {
             ? text : String(decoding: text.utf8.prefix(bytesMax), as: UTF8.self) + "…"
     }
 
-    // MARK: Verbs
+    // MARK: Reading
 
-    func showAudit(_ call: APICall<API.ListAudit>) throws(DatabaseError) {
-        readAudit(call.context) { records, head in
-            let commands = AuditTrail(records, head: head).commands().filter {
-                call.request.includes($0.at)
-            }
-            call.succeed(AuditView(commands: commands.suffix(call.request.entryLimit(max: 5_000))))
-        }
-    }
-
-    func verifyAudit(_ call: APICall<API.VerifyAudit>) throws(DatabaseError) {
-        let anchor = try call.request.value.map { (text) throws(DatabaseError) in
-            try AuditAnchor(text)
-        }
-        let known = controller?.auditHead ?? AuditHead()
-        readAudit(call.context) { [unowned self] _, _ in
-            home.readStored([AuditEntry.storePrefix, AuditHead.storeKey]) {
-                do throws(DatabaseError) {
-                    call.succeed(try Self.verdict(on: try $0.get(), anchor, known: known))
-                } catch {
-                    call.fail(error)
-                }
-            }
-        }
-    }
-
-    /// The log as this controller has it, behind everything that was submitted before.
-    func readAudit(
+    /// Reads the log after everything that was submitted before, or fails the call.
+    func read(
         _ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void
     ) {
-        guard let store = home.metadata else { return call.fail(notActing) }
+        guard let store = core.backend.metadata else { return call.fail(core.notActing) }
         store.range(prefix: AuditEntry.storePrefix) { [unowned self] in
-            guard let head = controller?.auditHead else { return call.fail(notActing) }
+            guard let head = core.controller?.auditHead else { return call.fail(core.notActing) }
             guard case .success(let snapshot) = $0 else {
                 return call.fail(
                     DatabaseError(.unavailable, "the metadata store does not answer"))
@@ -266,19 +253,12 @@ extension ControllerServer {
         }
     }
 
-    /// `known`: what this controller remembers of the log, which has to be in it.
-    private static func verdict(
-        on stored: [MetadataRecord], _ anchor: AuditAnchor?, known: AuditHead
-    ) throws(DatabaseError) -> AuditVerdictView {
-        let isHead = { (record: MetadataRecord) in record.key == AuditHead.storeKey }
-        let head = try AuditHead(stored.first(where: isHead))
-        let trail = AuditTrail(stored.filter { !isHead($0) }, head: head)
-        let fault =
-            trail.fault(since: anchor, hash: SHA256.digest)
-            ?? trail.fault(since: AuditAnchor(known), hash: SHA256.digest)
-        return AuditVerdictView(
-            first: head.first, last: head.next - 1,
-            head: Nullable(AuditAnchor.text(head)), isWhole: fault == nil,
-            fault: Nullable(fault))
+    /// Reads the store only if the log has grown since the last call.
+    func commands(_ call: AdminCall, _ body: @escaping ([AuditedCommandView]) -> Void) {
+        guard cache.next != core.controller?.auditHead.next else { return body(cache.all) }
+        read(call) { [unowned self] records, head in
+            cache.follow(records, head: head)
+            body(cache.all)
+        }
     }
 }

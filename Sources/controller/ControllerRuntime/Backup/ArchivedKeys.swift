@@ -361,7 +361,7 @@ struct ArchivedKeys {
         let coverage = try loadedCatalog().coverage
         let clock =
             query.isTime
-            ? EventLoop.wallClockNanoseconds() + ControllerServer.clockDifferenceMax : nil
+            ? EventLoop.wallClockNanoseconds() + Watermarks.clockDifferenceMax : nil
         let ahead = clock.flatMap {
             coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: moment)
         }

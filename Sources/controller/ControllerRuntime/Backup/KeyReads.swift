@@ -131,7 +131,7 @@ final class KeyReads {
                     failures += 1
                     if error.code == .unavailable {
                         // The latest writes may still be on their way to the backup.
-                        guard now - firstFailure < ControllerServer.planPatience else {
+                        guard now - firstFailure < Watermarks.patience else {
                             throw error
                         }
                         usleep(250_000)

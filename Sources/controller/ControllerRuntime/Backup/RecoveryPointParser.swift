@@ -1,6 +1,7 @@
 // Recovery points as the admin API writes them.
 
 import BackupCore
+import EventLoop
 import KVBase
 import ShardCore
 
@@ -54,4 +55,8 @@ struct RecoveryPointParser {
             DeletionQuery(kind, until: until, liveTable: live)
         )
     }
+}
+
+extension RecoveryPointParser {
+    static var current: Self { Self(now: EventLoop.wallClockNanoseconds()) }
 }

@@ -10,6 +10,7 @@ import KVBase
 import RestoreCore
 import SecurityCore
 import ShardCore
+import Trust
 
 /// Needs no backup destination of this cluster. Confined to the event loop thread.
 final class SiteRestores {
@@ -25,17 +26,23 @@ final class SiteRestores {
     /// Of the keys that a plan lists. Its problems count all of them.
     private static let listedKeyBytesMax = 512 << 10
 
-    private unowned let server: ControllerServer
-    private let ownJobs = BackupJobs()
+    private let core: CoreDriver
+    private let keyring: Keyring
+    /// This cluster's own data backup, if it has one.
+    private let destination: DataBackupDestination?
+    /// All jobs that `data-backup.job` polls.
+    private let jobs: BackupJobs
     private var threads: BackgroundJobs?
     /// Both by job.
     private var reading: [UInt64: (location: String, source: SourceBackup, job: JobProgress)] = [:]
     private var plans: [UInt64: Planned] = [:]
 
-    init(_ server: ControllerServer) { self.server = server }
-
-    /// All jobs that `data-backup.job` polls.
-    var jobs: BackupJobs { server.dataBackup?.jobs ?? ownJobs }
+    init(core: CoreDriver, keyring: Keyring, dataBackup: DataBackupManager?) {
+        self.core = core
+        self.keyring = keyring
+        destination = dataBackup?.place
+        jobs = dataBackup?.jobs ?? BackupJobs()
+    }
 
     func close() {
         stopReading()
@@ -44,7 +51,7 @@ final class SiteRestores {
 
     /// Called twice a second. Plans hold secrets, so they are not kept longer than needed.
     func expire() {
-        let (now, isActive) = (server.loop.now, server.controller?.isActing == true)
+        let (now, isActive) = (core.loop.now, core.controller?.isActing == true)
         plans = plans.filter { isActive && now - $0.value.usedAt < Self.planLifetime }
         if !isActive { stopReading() }
     }
@@ -59,11 +66,11 @@ final class SiteRestores {
     // MARK: Calls
 
     func plan(_ call: APICall<API.PlanClusterRestore>) throws(DatabaseError) {
-        guard let controller = server.controller else { throw server.notActing }
+        let controller = try core.requireController()
         let arguments = call.request
         if arguments.from != nil {
             try requireAdmin(call.caller.principal, to: "choose the source of a restore")
-        } else if server.dataBackup == nil {
+        } else if destination == nil {
             throw DatabaseError(
                 .refused,
                 "the location of the data backup is unknown: name it with --data-from, or set data-backup.to"
@@ -72,10 +79,10 @@ final class SiteRestores {
         var located = try Self.source(arguments.from ?? "", arguments.secret)
         located.skipsGaps = arguments.skipGaps == true
         let (source, options) = (located, try options(arguments, controller))
-        let opened = try SourceBackup(source, own: server.dataBackup?.place)
+        let opened = try SourceBackup(source, own: destination)
         let (id, progress) = try jobs.add(call.context.verb)
         reading[id] = (source.location, opened, progress)
-        threads = threads ?? BackgroundJobs(server.loop)
+        threads = threads ?? BackgroundJobs(core.loop)
         threads?.run("plan-restore") { () throws(DatabaseError) in
             try SitePlan(opened.backup, source, options, progress)
         } _: { [unowned self] result in
@@ -84,13 +91,13 @@ final class SiteRestores {
             case .failure(let error): jobs.end(id, .failure(error))
             case .success(let plan):
                 if let sample = plan.sample,
-                    server.controller?.level ?? .first >= .backupDestinations
+                    core.controller?.level ?? .first >= .backupDestinations
                 {
                     var source = plan.source
                     source.secrets.credentials = opened.currentCredentials
-                    server.step(.restoreSource(.probe(id, source, object: sample)))
+                    core.step(.restoreSource(.probe(id, source, object: sample)))
                 }
-                awaitProbe(id, plan, arguments, until: server.loop.now + Self.probeTimeout)
+                awaitProbe(id, plan, arguments, until: core.loop.now + Self.probeTimeout)
             }
         }
         call.succeed(startedJob: id)
@@ -101,21 +108,19 @@ final class SiteRestores {
         for entry in reading.values where entry.location == source.location {
             entry.source.renew(source.secrets.credentials)
         }
-        server.step(.restoreSource(.supply(source.secrets, location: source.location)))
+        core.step(.restoreSource(.supply(source.secrets, location: source.location)))
         call.succeed(NothingView())
     }
 
     /// Any viewer can poll any job, but the keys of a lost cluster are for admins alone.
-    func view(of job: UInt64, for caller: Principal) throws(DatabaseError) -> BackupJobView<
-        JSONValue
-    > {
-        var view = try jobs.view(job)
-        if !isAdmin(caller), var fields = view.result?.fields,
+    func showJob(_ call: APICall<API.ShowDataBackupJob>) throws(DatabaseError) {
+        var view = try jobs.view(call.request.job)
+        if !isAdmin(call.caller.principal), var fields = view.result?.fields,
             fields.removeValue(forKey: ClusterRestoreView.incompleteKeysField) != nil
         {
             view.result = .object(fields)
         }
-        return view
+        call.succeed(view)
     }
 
     /// Nil unless the job planned a site restore.
@@ -123,7 +128,7 @@ final class SiteRestores {
     {
         guard let plan = plans[job] else { return nil }
         if plan.needsAdmin { try requireAdmin(caller, to: "start this restore") }
-        plans[job]?.usedAt = server.loop.now
+        plans[job]?.usedAt = core.loop.now
         return plan.requests
     }
 
@@ -131,7 +136,7 @@ final class SiteRestores {
 
     private func isAdmin(_ caller: Principal) -> Bool {
         switch caller {
-        case .peer(let peer): server.role(of: peer) == .admin
+        case .peer(let peer): keyring.state.role(ofPeer: peer) == .admin
         case .token(let token): token.role == .admin
         }
     }
@@ -164,7 +169,9 @@ final class SiteRestores {
     ) throws(DatabaseError) -> SitePlan.Options {
         var options = SitePlan.Options(
             ownCluster: controller.cluster, groups: controller.groups.count)
-        if let text = arguments.at { options.moment = try server.recoveryPoints.sequencer(text) }
+        if let text = arguments.at {
+            options.moment = try RecoveryPointParser.current.sequencer(text)
+        }
         if let text = arguments.cluster {
             guard let cluster = UInt64(hex: text) else {
                 throw DatabaseError(
@@ -194,27 +201,27 @@ final class SiteRestores {
     private func awaitProbe(
         _ job: UInt64, _ plan: SitePlan, _ arguments: API.PlanClusterRestore, until end: Instant
     ) {
-        let probes = server.controller?.restoreSources.probe(job) ?? []
-        if server.loop.now < end, probes.contains(where: { $0.result == nil }) {
-            server.loop.schedule(after: .milliseconds(20)) { [unowned self] in
+        let probes = core.controller?.restoreSources.probe(job) ?? []
+        if core.loop.now < end, probes.contains(where: { $0.result == nil }) {
+            core.loop.schedule(after: .milliseconds(20)) { [unowned self] in
                 awaitProbe(job, plan, arguments, until: end)
             }
             return
         }
-        server.step(.restoreSource(.endProbe(job)))
-        guard let controller = server.controller, controller.isActing else {
-            return jobs.end(job, .failure(server.notActing))
+        core.step(.restoreSource(.endProbe(job)))
+        guard let controller = core.controller, controller.isActing else {
+            return jobs.end(job, .failure(core.notActing))
         }
         let needsAdmin =
             arguments.from != nil || arguments.replaceKeys == true || plan.usesCallersNames
         // Thousands of tables take too long for the event loop.
-        threads?.run("plan-restore") { [now = server.loop.now] () throws(DatabaseError) in
+        threads?.run("plan-restore") { [now = core.loop.now] () throws(DatabaseError) in
             for probe in probes { try Self.check(probe) }
             return Self.rehearse(plan, arguments, on: controller, now: now)
         } _: { [unowned self] result in
             if case .success(let found) = result {
                 plans[job] = Planned(
-                    requests: found.requests, needsAdmin: needsAdmin, usedAt: server.loop.now)
+                    requests: found.requests, needsAdmin: needsAdmin, usedAt: core.loop.now)
             }
             jobs.end(job, result.map { $0.view })
         }

@@ -1,15 +1,37 @@
-// How far the data backup must reach before the last flush or drop of a table is known.
-
 import ControllerCore
 import EventLoop
 import KVBase
 import ReplicationCore
 import ShardCore
 
-extension ControllerServer {
+/// Brings the data backup up to date before it is read, and finds how far it must reach to include the last flush or
+/// drop of a table.
+final class Watermarks {
+    /// How long a reader waits for recent writes to reach the backup.
+    static let patience = Nanoseconds.seconds(10)
+    /// The clock skew that a recovery point tolerates, in nanoseconds.
+    static let clockDifferenceMax: UInt64 = 2_000_000_000
     private static let pollInterval = Nanoseconds.milliseconds(50)
     /// For groups that do not hold the table now. They matter only if it has just left them.
     private static let otherGroupsPatience = Nanoseconds.seconds(2)
+
+    private let core: CoreDriver
+
+    init(core: CoreDriver) {
+        self.core = core
+    }
+
+    /// Makes idle groups log a watermark. A request for a flush or drop asks again while it waits: a group may have no
+    /// leader yet, or one whose clock has not reached the time of another group's flush.
+    func request(repeatedly: Bool) {
+        core.step(.markLogs)
+        guard repeatedly else { return }
+        for delay in [500, 2_000, 4_000, 7_000] as [UInt64] {
+            core.loop.schedule(after: .milliseconds(delay)) { [unowned self] in
+                if core.controller?.isActing == true { core.step(.markLogs) }
+            }
+        }
+    }
 
     /// Calls `completion` with the commit position that each group's leader reports next. Those positions include every
     /// deletion that was acknowledged before `start`. Groups that do not report in time are left out.
@@ -17,19 +39,19 @@ extension ControllerServer {
         forTable name: String, since start: Instant,
         _ completion: @escaping ([GroupID: LogPosition]) -> Void
     ) {
-        guard let controller, controller.isActing else { return completion([:]) }
+        guard let controller = core.controller, controller.isActing else { return completion([:]) }
         let (positions, silent) = controller.commitPositions(reportedAfter: start)
-        let waited = loop.now - start
+        let waited = core.loop.now - start
         let isAwaited =
             waited < Self.otherGroupsPatience
             ? !silent.isEmpty
             : controller.shards.elements.contains {
                 silent.contains($0.group) && controller.tables[$0.table]?.name == name
             }
-        guard isAwaited, waited < Self.planPatience else {
+        guard isAwaited, waited < Self.patience else {
             return completion(positions.mapValues { LogPosition(index: $0.index, term: $0.term) })
         }
-        loop.schedule(after: Self.pollInterval) { [unowned self] in
+        core.loop.schedule(after: Self.pollInterval) { [unowned self] in
             awaitCommitPositions(forTable: name, since: start, completion)
         }
     }

@@ -1,7 +1,6 @@
-// The event loop side of the web console. Pages use the same admin calls as kvctl.
-
 import AdminAPI
 import AdminHTTP
+import BuildInfo
 import ControllerCore
 import EventLoop
 import HealthCore
@@ -11,63 +10,43 @@ import SecurityCore
 import Trust
 import WireProtocol
 
-/// Console state, confined to the event loop thread.
-final class ConsoleState {
-    /// Longer than any verb takes.
-    static let patience = Nanoseconds.seconds(150)
+/// The event loop side of the web console. It handles logins, and runs the same admin calls for pages as for kvctl.
+final class ConsoleService {
+    /// This is longer than any verb takes.
+    private static let patience = Nanoseconds.seconds(150)
 
-    var tickets = ConsoleTickets()
-    var calls: [ConnectionID: HTTPCall] = [:]
-    /// For `who`, which each open page calls every few seconds. The sizes take a walk over all shards.
-    var tables = CachedCheck<[TableView]>()
-    /// When this controller acted last, or knew one that does; nil: not since its start.
-    var actingKnownAt: Instant?
-    /// Asks other daemons. None of these is ever closed: whoever stops waits for nobody.
-    let inquiries: ConsoleJobs
-    let forecasts: ConsoleJobs
-    /// The newest of those that wait, by the page that has asked.
-    var wishes: [UInt32: ForecastCancellation] = [:]
-    /// Each apart from the inquiries, which open pages keep busy while a daemon hangs.
-    let heat: ConsoleJobs
-    let runbooks: ConsoleJobs
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let peers: ControllerPeers
+    private let keyring: Keyring
+    private let admin: AdminService
+    private let logins: LoginService
+    private let audit: AuditLog
+    private let pages: ControllerPages
+    private let gateway: APIGateway
+    private var tickets = ConsoleTickets()
+    /// When this controller last knew of an active one, including itself.
+    private var activeSeenAt: Instant?
 
-    init(_ loop: EventLoop) {
-        inquiries = ConsoleJobs(
-            loop, instead: "kvctl load who and kvctl load slow query the daemons directly")
-        forecasts = ConsoleJobs(loop, instead: "kvctl cluster whatif runs the simulation locally")
-        heat = ConsoleJobs(loop, instead: "retry, or choose a measure other than slow requests")
-        runbooks = ConsoleJobs(loop, instead: "the runbooks are served at /runbooks/")
+    init(
+        core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, keyring: Keyring,
+        admin: AdminService, logins: LoginService, audit: AuditLog, pages: ControllerPages,
+        gateway: APIGateway
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.peers = peers
+        self.keyring = keyring
+        self.admin = admin
+        self.logins = logins
+        self.audit = audit
+        self.pages = pages
+        self.gateway = gateway
     }
-}
 
-/// The identity of a console session.
-struct ConsoleSessionView: Encodable {
-    var controller: String
-    var version: String
-    /// Wall clock in milliseconds since 1970.
-    var now: UInt64
-    /// Written as null for who has proven nothing.
-    var user: Nullable<String>
-    /// Written as null for who may nothing.
-    var role: Nullable<String>
-    /// Somebody can log in.
-    var hasUsers: Bool
-    /// Why no password is taken here; written as null when one is.
-    var obstacle: Nullable<String>
-}
-
-private struct ConsoleLogin: Decodable {
-    var user: String?
-    var password: String?
-    /// Logs out.
-    var end: Bool?
-}
-
-extension ControllerServer {
-    func openConsole() {
-        let gateway = APIGateway(self)
+    func start() {
         pages.console.open(
-            loop.makeMailbox(capacity: 1_000) { [unowned self] in
+            core.loop.makeMailbox(capacity: 1_000) { [unowned self] in
                 for request in $0 {
                     if let route = request.route {
                         gateway.receive(route, request.request, request.reply)
@@ -78,34 +57,32 @@ extension ControllerServer {
             })
     }
 
-    /// Has a standby send browsers on, and answers what nobody else has.
-    func keepConsole() {
-        pages.console.publish(standbyPicture())
-        for call in desk.calls.values
-        where !isActing || loop.now - call.askedAt > ConsoleState.patience {
-            let reason = isActing ? "did not answer in time" : "became a standby during the request"
+    /// Called twice a second. Updates where a standby redirects browsers, and fails HTTP calls that will get no response.
+    func maintain() {
+        pages.console.publish(standbySnapshot())
+        for call in sessions.httpCalls.values
+        where !core.isActing || core.loop.now - call.askedAt > Self.patience {
+            let reason =
+                core.isActing ? "did not answer in time" : "became a standby during the request"
             call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
         }
     }
 
-    private func standbyPicture() -> StandbySnapshot {
-        let standing = standing
-        if !standing.acting.isEmpty { desk.actingKnownAt = loop.now }
-        var picture = StandbySnapshot(name: settings.core.name, actingKnownAt: desk.actingKnownAt)
-        guard !standing.isActing else { return picture }
-        picture.reason = notActing.message
-        picture.controllers = controllerViews()
-        picture.acting = picture.controllers.first { $0.name == standing.acting }
-        picture.nodes = pages.nodes
-        return picture
+    private func standbySnapshot() -> StandbySnapshot {
+        let role = core.standing
+        if !role.acting.isEmpty { activeSeenAt = core.loop.now }
+        var snapshot = StandbySnapshot(name: core.name, actingKnownAt: activeSeenAt)
+        guard !role.isActing else { return snapshot }
+        snapshot.reason = core.notActing.message
+        snapshot.controllers = peers.views()
+        snapshot.acting = snapshot.controllers.first { $0.name == role.acting }
+        snapshot.nodes = pages.nodes
+        return snapshot
     }
 
-    /// In milliseconds since 1970.
-    var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }
-
     private func receive(_ request: ConsoleRequest) {
-        guard isActing, let controller else {
-            return request.reply.send(.failure(notActing, acting: standing.address))
+        guard core.isActing, let controller = core.controller else {
+            return request.reply.send(.failure(core.notActing, acting: core.standing.address))
         }
         let cluster = controller.cluster
         guard request.request.path == ConsolePages.callPath else {
@@ -117,12 +94,13 @@ extension ControllerServer {
                     DatabaseError(.unauthenticated, "authentication required: log in first"),
                     status: 401))
         }
-        dispatch(request.request.body, from: .peer(speaker), tool: "console", request.request) {
+        admin.dispatch(request.request.body, from: .peer(speaker), tool: "console", request.request)
+        {
             request.reply.send(AdminResponse(contentType: "application/json", body: $0))
         }
     }
 
-    /// Nil where who has proven nothing is not heard.
+    /// Nil for an anonymous caller if authentication is required.
     private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> RemotePeer? {
         let state = keyring.state
         if let holder = ticketHolder(request, of: cluster),
@@ -136,7 +114,7 @@ extension ControllerServer {
     private func ticketHolder(
         _ request: AdminHTTP.AdminRequest, of cluster: UInt64
     ) -> (identity: Identity, since: UInt64)? {
-        desk.tickets.holder(in: request.field("Cookie"), of: cluster, now: wallClock) {
+        tickets.holder(in: request.field("Cookie"), of: cluster, now: EventLoop.wallClockMillis()) {
             keyring.state.user(named: $0)?.passwords ?? []
         }
     }
@@ -151,7 +129,7 @@ extension ControllerServer {
         }
         if login.end == true {
             if let holder = ticketHolder(asked, of: cluster) {
-                desk.tickets.logOut(holder.identity.name, since: holder.since)
+                tickets.logOut(holder.identity.name, since: holder.since)
             }
             let cookie = ConsoleTickets.end(of: cluster, isSecure: asked.isSecure)
             let isOpen = keyring.state.mode != .require
@@ -165,7 +143,8 @@ extension ControllerServer {
                 throw DatabaseError(.refused, obstacle)
             }
             let identity = Identity(.user, user)
-            try lookUp(Bytes(password.utf8), of: identity, from: asked.peer, tool: "console") {
+            try logins.verify(Bytes(password.utf8), of: identity, from: asked.peer, tool: "console")
+            {
                 [weak self] result in
                 guard let self else { return }
                 do throws(DatabaseError) {
@@ -174,21 +153,21 @@ extension ControllerServer {
                         throw DatabaseError(
                             .unauthenticated, "there is no user \(user) with this password")
                     }
-                    guard role(of: .member(identity)) != nil else {
+                    guard keyring.state.role(ofPeer: .member(identity)) != nil else {
                         throw DatabaseError(
                             .refused,
                             "\(user) has no role; an admin can give one: "
                                 + Shell.kvctl("user set", user, flags: ["--role", "viewer"])
                         )
                     }
-                    let cookie = desk.tickets.cookie(
+                    let cookie = tickets.cookie(
                         for: user, password: verifier, of: cluster, isSecure: asked.isSecure,
-                        now: wallClock)
+                        now: EventLoop.wallClockMillis())
                     let caller = HTTPCall(
-                        issueConnection(), .peer(.member(identity)), tool: "console", asked,
-                        now: loop.now
+                        sessions.issueID(), .peer(.member(identity)), tool: "console", asked,
+                        now: core.loop.now
                     ) { _ in }
-                    auditLogin(of: identity, on: caller)
+                    audit.recordLogin(of: identity, on: caller)
                     reply.send(session(.member(identity), asked, cookie: cookie))
                 } catch {
                     reply.send(.failure(error))
@@ -205,8 +184,9 @@ extension ControllerServer {
         var user: String?
         if case .member(let identity) = speaker { user = identity.name }
         let view = ConsoleSessionView(
-            controller: settings.core.name, version: settings.core.version, now: wallClock,
-            user: Nullable(user), role: Nullable(speaker.flatMap { role(of: $0)?.name }),
+            controller: core.name, version: BuildInfo.version, now: EventLoop.wallClockMillis(),
+            user: Nullable(user),
+            role: Nullable(speaker.flatMap { keyring.state.role(ofPeer: $0)?.name }),
             hasUsers: keyring.state.users.contains { $0.isEnabled && $0.role != nil },
             obstacle: Nullable(obstacle(to: request)))
         var response = AdminResponse(
@@ -215,11 +195,34 @@ extension ControllerServer {
         return response
     }
 
-    /// Why no password may come this way.
+    /// Nil if a password may be sent over this connection.
     private func obstacle(to request: AdminHTTP.AdminRequest) -> String? {
         guard !request.isSecure, request.client?.isLoopback != true else { return nil }
         return
             "passwords are accepted over TLS only: set admin.tls on the controllers, or connect through a "
             + "tunnel to this machine"
     }
+}
+
+/// The identity of a console session.
+struct ConsoleSessionView: Encodable {
+    var controller: String
+    var version: String
+    /// Wall clock in milliseconds since 1970.
+    var now: UInt64
+    /// Null for an anonymous caller.
+    var user: Nullable<String>
+    /// Null for a caller without a role.
+    var role: Nullable<String>
+    /// At least one user can log in.
+    var hasUsers: Bool
+    /// Why passwords are not accepted on this connection, or null.
+    var obstacle: Nullable<String>
+}
+
+private struct ConsoleLogin: Decodable {
+    var user: String?
+    var password: String?
+    /// Logs out.
+    var end: Bool?
 }

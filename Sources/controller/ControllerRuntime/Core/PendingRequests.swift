@@ -1,5 +1,5 @@
-// Requests to the active controller: who asked is kept until its core has answered.
-
+import AdminAPI
+import ClusterReports
 import ControllerCore
 import KVBase
 import Metrics
@@ -7,8 +7,39 @@ import RPC
 import ShardCore
 import WireProtocol
 
-extension ControllerServer {
-    func tableRequest(
+/// Passes requests to the core, remembers who made them, and returns each response to its requester and the audit log.
+final class PendingRequests {
+    private enum Requester {
+        /// A repeatable request changes nothing more if it runs twice.
+        case router(ConnectionID, token: UInt32, isRepeatable: Bool)
+        case table(ConnectionID, token: UInt32, created: String?)
+        case operation(ConnectionID, token: UInt32)
+        case certificate((Result<CertificateGrant?, DatabaseError>) -> Void)
+        case callback((DatabaseError?) -> Void)
+    }
+
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let audit: AuditLog
+    private let source: ViewSource
+    private let tableRequests: Counter
+    private var waiting: [RequestID: Requester] = [:]
+    private var issued: UInt64 = 0
+
+    init(
+        core: CoreDriver, sessions: SessionTable, audit: AuditLog, source: ViewSource,
+        tableRequests: Counter
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.audit = audit
+        self.source = source
+        self.tableRequests = tableRequests
+    }
+
+    // MARK: Submitting
+
+    func submit(
         _ request: TableRequest, for origin: RequestOrigin?, token: UInt32,
         of session: ControllerSession
     ) {
@@ -19,55 +50,101 @@ extension ControllerServer {
                 token, DatabaseError(.overloaded, "too many table requests are pending"))
         }
         // Another controller may have created tables since this one was last alone.
-        guard isActing else { return session.answer(token, notActing) }
-        // A router takes what its map does not name for missing, once it is confirmed, and looks in its map
-        // for what it had created: no answer overtakes the map.
+        guard core.isActing else { return session.answer(token, core.notActing) }
+        // No response may overtake the map: a router looks there for a table that it created, and takes a
+        // table that a confirmed map lacks for missing.
         guard session.followsMap else { return session.held.append((request, origin, token)) }
-        audit(request, for: origin, token, of: session)
+        audit.begin(request, for: origin, token, of: session)
         submit(
             request,
             for: .router(session.id, token: token, isRepeatable: request.isRepeatable), of: session)
     }
 
-    func submit(
-        _ request: TableRequest, for requester: Requesters.Requester, of caller: any AdminCaller
-    ) {
-        metrics.tableRequests.increment()
-        caller.requestsWaiting += 1
-        let id = requesters.add(requester)
-        if let controller, controller.isActing, !isStopping {
-            step(.tableRequest(id, request))
-        } else {
-            answer(id, notActing)
+    /// Submits the requests that waited until the session had its map.
+    func submitHeld(of session: ControllerSession) {
+        for (request, origin, token) in session.popHeld() {
+            submit(request, for: origin, token: token, of: session)
         }
     }
 
-    /// A number for a request of an operator, by which its answer finds back.
-    func operationRequest(from caller: any AdminCaller, _ token: UInt32) -> RequestID {
-        caller.requestsWaiting += 1
-        return requesters.add(.operation(caller.id, token: token))
+    /// Responds with the table named `created`, if one is given.
+    func submit(_ request: TableRequest, _ call: AdminCall, created: String?) {
+        submit(
+            request, for: .table(call.caller.id, token: call.token, created: created),
+            of: call.caller)
     }
 
-    func answer(_ request: RequestID, _ error: DatabaseError?) {
-        switch requesters.remove(request) {
+    private func submit(
+        _ request: TableRequest, for requester: Requester, of caller: any AdminCaller
+    ) {
+        tableRequests.increment()
+        caller.requestsWaiting += 1
+        let id = add(requester)
+        if let controller = core.controller, controller.isActing, !core.isStopping {
+            core.step(.tableRequest(id, request))
+        } else {
+            respond(to: id, core.notActing)
+        }
+    }
+
+    func submit(_ request: OperationRequest, _ call: AdminCall) {
+        core.step(.operationRequest(add(call), request))
+    }
+
+    func submit(_ request: SecurityRequest, _ call: AdminCall) {
+        core.step(.securityRequest(add(call), request))
+    }
+
+    /// For a request of the controller itself. `completion` runs within a step of the core.
+    func submit(_ request: OperationRequest, completion: @escaping (DatabaseError?) -> Void) {
+        core.step(.operationRequest(add(.callback(completion)), request))
+    }
+
+    func submit(
+        _ request: CertificateRequest,
+        completion: @escaping (Result<CertificateGrant?, DatabaseError>) -> Void
+    ) {
+        let id = add(.certificate(completion))
+        guard core.controller != nil, !core.isStopping else {
+            return respond(to: id, grant: .failure(core.notActing))
+        }
+        core.step(.certificateRequest(id, request))
+    }
+
+    private func add(_ call: AdminCall) -> RequestID {
+        call.caller.requestsWaiting += 1
+        return add(.operation(call.caller.id, token: call.token))
+    }
+
+    private func add(_ requester: Requester) -> RequestID {
+        issued += 1
+        let id = RequestID(issued)
+        waiting[id] = requester
+        return id
+    }
+
+    // MARK: Responding
+
+    func respond(to request: RequestID, _ error: DatabaseError?) {
+        switch waiting.removeValue(forKey: request) {
         case .router(let id, let token, let isRepeatable):
             let error = isRepeatable ? error : uncertain(error)
-            auditAnswer(error, token, of: id)
+            audit.finish(error, token, of: id)
             guard let session = sessions[id] else { return }
             session.requestsWaiting -= 1
             session.answer(token, error)
-        case .tool(let id, let token, let table):
-            auditAnswer(error, token, of: id)
-            guard let caller = caller(id) else { return }
+        case .table(let id, let token, let table):
+            audit.finish(error, token, of: id)
+            guard let caller = sessions.caller(id) else { return }
             caller.requestsWaiting -= 1
-            adminAnswer(uncertain(error), table: table, token, of: caller)
+            respond(uncertain(error), table: table, token, of: caller)
         case .operation, .certificate, .callback, nil: break
         }
     }
 
-    /// To a router that asked for a number.
-    func answer(_ request: RequestID, _ number: NodeID) {
-        guard case .router(let id, let token, _) = requesters.remove(request),
+    /// Sends a router the node ID that it asked for.
+    func respond(to request: RequestID, number: NodeID) {
+        guard case .router(let id, let token, _) = waiting.removeValue(forKey: request),
             let session = sessions[id]
         else { return }
         session.requestsWaiting -= 1
@@ -78,39 +155,63 @@ extension ControllerServer {
         }
     }
 
-    func answer(_ request: RequestID, _ result: Result<OperationID, DatabaseError>) {
-        switch (requesters.remove(request), result) {
-        case (.operation(let id, let token), _): answer(result, token, of: id)
+    func respond(to request: RequestID, operation result: Result<OperationID, DatabaseError>) {
+        switch (waiting.removeValue(forKey: request), result) {
+        case (.operation(let id, let token), _): respond(result, token, of: id)
         case (.callback(let completion), .success): completion(nil)
         case (.callback(let completion), .failure(let error)): completion(error)
         default: break
         }
     }
 
-    func answer(
-        _ result: Result<OperationID, DatabaseError>, _ token: UInt32, of id: ConnectionID
-    ) {
-        auditAnswer(result, token, of: id)
-        guard let caller = caller(id) else { return }
-        caller.requestsWaiting -= 1
-        operationAnswer(result.mapError { uncertain($0) ?? $0 }, token, of: caller)
+    func respond(to request: RequestID, grant result: Result<CertificateGrant?, DatabaseError>) {
+        switch waiting.removeValue(forKey: request) {
+        case .certificate(let completion): completion(result)
+        case .operation(let id, let token):
+            respond(result.map { _ in OperationID.none }, token, of: id)
+        case .router, .table, .callback, nil: break
+        }
     }
 
-    /// What a core that resigns says of a request that it had taken: it may have been stored.
+    private func respond(
+        _ result: Result<OperationID, DatabaseError>, _ token: UInt32, of id: ConnectionID
+    ) {
+        audit.finish(result, token, of: id)
+        guard let caller = sessions.caller(id) else { return }
+        caller.requestsWaiting -= 1
+        switch result {
+        case .failure(let error): caller.adminFailure(token, uncertain(error) ?? error)
+        case .success(let operation):
+            guard let controller = core.controller else { return }
+            let view = source.views(of: controller).operation(operation)
+            caller.adminSuccess(token, StartedView(operation: view))
+        }
+    }
+
+    /// Responds to `table.create` and `table.drop`.
+    private func respond(
+        _ error: DatabaseError?, table: String?, _ token: UInt32, of caller: any AdminCaller
+    ) {
+        if let error { return caller.adminFailure(token, error) }
+        guard let table else { return caller.adminSuccess(token, NothingView()) }
+        guard let controller = core.controller,
+            let view = source.views(of: controller).tables()
+                .first(where: { $0.name == table && $0.state != "dropping" })
+        else {
+            return caller.adminFailure(
+                token,
+                DatabaseError(.tableNotFound, "table \(table) was dropped during the request")
+            )
+        }
+        caller.adminSuccess(token, CreatedView(table: view))
+    }
+
+    /// A core that resigns fails the requests that it had accepted, although they may have been stored.
     private func uncertain(_ error: DatabaseError?) -> DatabaseError? {
-        guard isResigning, let error, error.code == .unavailable else { return error }
+        guard core.isResigning, let error, error.code == .unavailable else { return error }
         return DatabaseError(
             .unknownOutcome,
             "the active controller changed before responding: the request may have taken effect; "
                 + "check kvctl audit list before you retry")
-    }
-}
-
-extension ControllerSession {
-    func answer(_ token: UInt32, _ error: DatabaseError?) {
-        connection.send(.tableResponse) { writer in
-            writer.write(token)
-            writer.write(error)
-        }
     }
 }

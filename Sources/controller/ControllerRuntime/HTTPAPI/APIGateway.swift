@@ -1,7 +1,6 @@
-// /api/v1 on the event loop: authenticates and validates a request, then dispatches it as the console does.
-
 import AdminAPI
 import AdminHTTP
+import ClusterReports
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -12,30 +11,48 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
+/// Serves /api/v1 on the event loop: it authenticates and validates a request, then dispatches it as the console does.
 final class APIGateway {
     /// The caller's name in the audit log.
     private static let tool = "http-api"
     /// Clients choose tokens and guesses are not throttled, so short ones never authenticate.
     private static let tokenBytesMin = 32
 
-    private unowned let server: ControllerServer
+    private let core: CoreDriver
+    private let peers: ControllerPeers
+    private let keyring: Keyring
+    private let admin: AdminService
+    private let requests: PendingRequests
+    private let logins: LoginService
+    private let log: ComponentLog
     /// Idempotency keys of the requests in progress.
     private var runningKeys: Set<String> = []
 
-    init(_ server: ControllerServer) { self.server = server }
+    init(
+        core: CoreDriver, peers: ControllerPeers, keyring: Keyring, admin: AdminService,
+        requests: PendingRequests, logins: LoginService, log: ComponentLog
+    ) {
+        self.core = core
+        self.peers = peers
+        self.keyring = keyring
+        self.admin = admin
+        self.requests = requests
+        self.logins = logins
+        self.log = log
+    }
 
     func receive(_ route: APIRoute, _ request: AdminHTTP.AdminRequest, _ reply: AdminReply) {
         do throws(HTTPFailure) {
             // A standby's copy of the tokens may lack a revocation, so it serves no call.
-            guard server.isActing, let state = server.controller?.api else {
+            guard core.isActing, let state = core.controller?.api else {
                 throw redirect(request)
             }
             let principal = try authenticate(request, state.tokens)
             let arguments = try admit(route, principal, from: request.peer)
             let verb = route.call.endpoint.verb
             let message = AdminJSON.encode(["verb": JSONValue.string(verb), "arguments": arguments])
-            let run = { [server] (respond: @escaping (Bytes) -> Void) in
-                server.dispatch(message, from: principal, tool: Self.tool, request) {
+            let run = { [admin] (respond: @escaping (Bytes) -> Void) in
+                admin.dispatch(message, from: principal, tool: Self.tool, request) {
                     respond(Self.markingUnknownOutcome($0))
                 }
             }
@@ -55,11 +72,11 @@ final class APIGateway {
     }
 
     private func redirect(_ request: AdminHTTP.AdminRequest) -> HTTPFailure {
-        let standing = server.standing
-        let active = server.controllerViews().first { $0.name == standing.acting }
+        let standing = core.standing
+        let active = peers.views().first { $0.name == standing.acting }
         guard !standing.isActing, let url = request.link(to: request.path, at: active?.admin ?? "")
-        else { return HTTPFailure(server.notActing) }
-        return HTTPFailure(server.notActing, status: 307, fields: [("Location", url)])
+        else { return HTTPFailure(core.notActing) }
+        return HTTPFailure(core.notActing, status: 307, fields: [("Location", url)])
     }
 
     // MARK: Access
@@ -68,7 +85,7 @@ final class APIGateway {
     private func authenticate(
         _ request: AdminHTTP.AdminRequest, _ tokens: APITokens
     ) throws(HTTPFailure) -> Principal {
-        let isRequired = server.keyring.state.mode == .require
+        let isRequired = keyring.state.mode == .require
         guard let field = request.field("Authorization") else {
             guard isRequired else { return .peer(.nobody) }
             throw HTTPFailure(
@@ -88,9 +105,9 @@ final class APIGateway {
         guard words.count == 2, words[0].lowercased() == "bearer",
             words[1].utf8.count >= Self.tokenBytesMin,
             let token = tokens.token(
-                withHash: SHA256.digest(Bytes(words[1].utf8)), at: server.wallClock)
+                withHash: SHA256.digest(Bytes(words[1].utf8)), at: EventLoop.wallClockMillis())
         else {
-            server.recordFailedLogin(of: "(API token)", from: request.peer, tool: Self.tool)
+            logins.recordFailure(of: "(API token)", from: request.peer, tool: Self.tool)
             throw HTTPFailure(
                 DatabaseError(
                     .unauthenticated,
@@ -103,8 +120,8 @@ final class APIGateway {
     private func admit(
         _ route: APIRoute, _ principal: Principal, from address: SocketAddress
     ) throws(HTTPFailure) -> JSONValue {
-        if let refusal = server.refusal(of: route.call.endpoint, to: principal) {
-            server.log.notice(
+        if let refusal = keyring.state.refusal(of: route.call.endpoint, to: principal) {
+            log.notice(
                 "API request denied",
                 [LogField("address", address), LogField("reason", refusal.message)])
             throw HTTPFailure(refusal, status: 403)
@@ -181,13 +198,12 @@ final class APIGateway {
     }
 
     private func store(_ change: APIChange, completion: @escaping (DatabaseError?) -> Void) {
-        guard server.isActing else { return completion(server.notActing) }
-        let id = server.requesters.add(.callback { [self] error in later { completion(error) } })
-        server.step(.operationRequest(id, .api(change)))
+        guard core.isActing else { return completion(core.notActing) }
+        requests.submit(.api(change)) { [self] error in later { completion(error) } }
     }
 
     /// Leaves the current handler or core step first, since that may still freeze the metadata or resign.
     private func later(_ body: @escaping () -> Void) {
-        server.loop.schedule(after: .zero) { body() }
+        core.loop.schedule(after: .zero) { body() }
     }
 }

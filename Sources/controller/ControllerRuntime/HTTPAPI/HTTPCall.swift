@@ -35,22 +35,6 @@ final class HTTPCall: AdminCaller {
     }
 }
 
-extension ControllerServer {
-    /// `message` and the response are those of the admin protocol.
-    func dispatch(
-        _ message: Bytes, from principal: Principal, tool: String,
-        _ request: AdminHTTP.AdminRequest, respond: @escaping (Bytes) -> Void
-    ) {
-        let id = issueConnection()
-        let call = HTTPCall(id, principal, tool: tool, request, now: loop.now) { [weak desk] json in
-            desk?.calls[id] = nil
-            respond(json)
-        }
-        desk.calls[id] = call
-        adminRequest(message, 0, of: call)
-    }
-}
-
 extension AdminHTTP.AdminRequest {
     var peer: SocketAddress { client ?? SocketAddress(host: "unknown", port: 0) }
 }

@@ -1,49 +1,62 @@
-// Feeds the health checks. Commands, the console, metrics and the event log get their report here.
-
 import ClusterReports
 import ControllerCore
-import Daemon
 import EventLoop
 import HealthCore
 import KVBase
 import Metrics
-import RPC
 import ShardCore
 import TelemetryCore
-import Trust
 import WireProtocol
 
+/// Runs the health checks. Commands, the console, metrics and the event log all get their report here.
 final class HealthReporter {
     /// The longest time between two reports.
     static let interval = Nanoseconds.seconds(1)
+    /// The time between two updates of the event log.
+    static let findingsInterval = Nanoseconds.seconds(5)
 
+    private let core: CoreDriver
+    private let source: ViewSource
+    private let facts: HealthFacts
     private let metrics: HealthMetrics
+    private let irreplaceable: Gauge
     private var namePolicy: MetricNamePolicy
     private var monitor = HealthMonitor()
-    /// Of the last report, for views that need not run the checks again.
+    /// Standbys collect telemetry too, so that its history survives a failover.
+    private(set) var telemetry: ClusterTelemetry
+    /// The findings of the last report, for views that need not run the checks again.
     private(set) var latestFindings: [Finding] = []
 
-    init(_ registry: MetricsRegistry, exportsNames: Bool) {
-        metrics = HealthMetrics(registry)
-        namePolicy = MetricNamePolicy(isEnabled: exportsNames)
+    init(
+        core: CoreDriver, source: ViewSource, facts: HealthFacts, metrics: HealthMetrics,
+        irreplaceable: Gauge
+    ) {
+        self.core = core
+        self.source = source
+        self.facts = facts
+        self.metrics = metrics
+        self.irreplaceable = irreplaceable
+        namePolicy = MetricNamePolicy(isEnabled: facts.settings.exportsNames)
+        telemetry = ClusterTelemetry(
+            now: core.loop.now, wallClock: Timestamp(milliseconds: EventLoop.wallClockMillis()))
     }
 
-    /// Keeps metrics and start times current while nobody asks for a report.
-    func refresh(_ server: ControllerServer) {
-        guard server.isActing, let views = try? server.views() else {
+    /// Keeps metrics and start times current while no report is requested.
+    func refresh() {
+        guard core.isActing, let views = try? source.views() else {
             // Also while a lease has lapsed: `doctor` is refused then, and the last report may be outdated.
             metrics.publish(nil)
-            return monitor.detectors.standBy(server.telemetry, now: server.loop.now)
+            return monitor.detectors.standBy(telemetry, now: core.loop.now)
         }
-        monitor.detectors.observe(telemetryInputs(server, views.controller), views)
-        _ = report(server, views)
+        monitor.detectors.observe(facts.telemetryInputs(telemetry, views.controller), views)
+        _ = report(views)
     }
 
-    func report(_ server: ControllerServer, _ views: ClusterViews) -> HealthReport {
-        let report = monitor.report(inputs(server), views)
+    func report(_ views: ClusterViews) -> HealthReport {
+        let report = monitor.report(facts.inputs(), views)
         latestFindings = report.findings
         // Routers of earlier releases never report the setting.
-        for router in server.routers where !router.supportsTelemetry {
+        for router in facts.sessions.routers where !router.supportsTelemetry {
             record(router, hidesNames: false)
         }
         metrics.publish(report, allowsNames: namePolicy.allowsNames)
@@ -54,16 +67,13 @@ final class HealthReporter {
         namePolicy.record(router: RouterIdentity(router).name, hidesNames: hidesNames)
     }
 
-    func record(_ round: [ClientHeat], from router: ConnectionID, _ server: ControllerServer) {
-        guard server.settings.checksTraffic, let controller = server.controller else { return }
-        monitor.detectors.record(round, from: router, controller, now: server.loop.now)
+    func record(_ round: [ClientHeat], from router: ConnectionID) {
+        guard facts.settings.checksTraffic, let controller = core.controller else { return }
+        monitor.detectors.record(round, from: router, controller, now: core.loop.now)
     }
 
-    func scanSpareCapacity(_ server: ControllerServer) {
-        guard let controller = server.controller,
-            let replicas = monitor.scanSpareCapacity(controller, now: server.loop.now)
-        else { return }
-        server.metrics.irreplaceable.set(Int64(replicas))
+    func record(_ message: TelemetryMessage, from daemon: DaemonName) {
+        telemetry.receive(message, from: daemon, now: core.loop.now)
     }
 
     func standDown() {
@@ -72,64 +82,29 @@ final class HealthReporter {
         metrics.publish(nil)
     }
 
-    private func inputs(_ server: ControllerServer) -> HealthInputs {
-        let now = server.loop.now
-        var inputs = HealthInputs(address: server.ownAddress)
-        inputs.hasExternalHost = server.ownHost != nil
-        inputs.controllers = server.controllerViews()
-        inputs.strayControllers = server.quorum?.strayControllers(now: now) ?? []
-        inputs.connectedRouters = server.routers.count
-        var offsets: [Subject: Int64] = [:]
-        for session in server.sessions.values {
-            guard let peer = session.connection.peer.map(subject) else { continue }
-            inputs.peers[session.id] = peer
-            if let offset = session.connection.peerClockOffset { offsets[peer] = offset }
-        }
-        inputs.clocks = ClockSkewCheck(offsets: offsets, bound: ClockOffset.warningBound)
-        inputs.refusedHosts = server.keyring.persistent.map { ($0.host, $0.reason) }
-        inputs.canSignCertificates = server.signer != nil
-        inputs.acceptsOtherClusters = server.keyring.credentials.settings.acceptsOtherClusters
-        inputs.usesEtcd = server.quorum == nil
-        inputs.staleSettings = server.settings.staleness
-        inputs.diskNoticePercent = server.settings.diskNoticePercent
-        inputs.metadataBackup = server.backup.map { MetadataBackupState($0.service, now: now) }
-        inputs.dataBackup = server.dataBackup.map(DataBackupState.init)
-        return inputs
+    /// Passes findings and alerts to the core, which adds them to the event log.
+    func logFindings(alerts inbox: AlertInbox) {
+        guard core.isActing else { return }
+        scanSpareCapacity()
+        core.step(.findings(findings()))
+        let alerts = inbox.takeAll()
+        if !alerts.isEmpty { core.step(.alerts(alerts)) }
     }
 
-    private func subject(_ peer: Hello) -> Subject {
-        let kind: Subject.Kind =
-            switch peer.role {
-            case .node: .node
-            case .router: .router
-            case .controller: .controller
-            case .operatorTool, .joiner: .client
+    private func findings() -> [ObservedFinding] {
+        guard let controller = core.controller else { return [] }
+        let report = self.report(source.views(of: controller))
+        // The log must not call a finding resolved because something worse has taken its place.
+        return (report.findings + report.masked)
+            .filter { !$0.severity.isNotice }.map {
+                ObservedFinding(code: $0.code.rawValue, text: $0.text, links: EventLinks($0))
             }
-        return Subject(kind, peer.name)
     }
 
-    private func telemetryInputs(_ server: ControllerServer, _ controller: Controller)
-        -> TelemetryInputs
-    {
-        var inputs = TelemetryInputs(server.telemetry, checksTraffic: server.settings.checksTraffic)
-        inputs.routers = Set(server.routers.filter(\.supportsTelemetry).map(\.name))
-        inputs.nodes = controller.nodes.elements.filter(\.isLive).compactMap { node in
-            node.connection.flatMap { server.sessions[$0]?.connection.peer }
-        }.filter(\.supportsTelemetry).map(\.name)
-        inputs.ownCertificates = ownCertificates(server)
-        inputs.ownMemory = MemoryWatch.process.state.map { ($0, MemoryWatch.process.uptime) }
-        return inputs
-    }
-
-    private func ownCertificates(_ server: ControllerServer) -> [CertificateValidity] {
-        var expiries = server.certificates?.latest ?? []
-        if server.keyring.credentials.settings.files != nil {
-            expiries.append(("daemon or ca", server.keyring.chainExpiry))
-        }
-        return expiries.filter { $0.seconds > 0 }.map {
-            CertificateValidity(
-                use: $0.use, expires: Timestamp(milliseconds: UInt64($0.seconds) * 1_000),
-                isManaged: false)
-        }
+    private func scanSpareCapacity() {
+        guard let controller = core.controller,
+            let replicas = monitor.scanSpareCapacity(controller, now: core.loop.now)
+        else { return }
+        irreplaceable.set(Int64(replicas))
     }
 }

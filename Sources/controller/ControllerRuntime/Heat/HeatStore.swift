@@ -17,6 +17,7 @@ final class HeatStore {
     private static let readInterval = Nanoseconds.seconds(60)
     private static let saveInterval = Nanoseconds.seconds(300)
     private static let askInterval = Nanoseconds.seconds(15)
+    private static let copyTimeout = Nanoseconds.seconds(5)
     /// Questions that wait; beyond it they are refused.
     private static let waitingMax = 16
 
@@ -218,6 +219,16 @@ final class HeatStore {
 
     // MARK: Other controllers
 
+    /// Called twice a second. Every controller pulls from every other one, so the history survives while one has it.
+    func replicate(from peers: ControllerPeers) {
+        for view in peers.reachable() {
+            guard let request = question(to: view.name) else { continue }
+            peers.send(request, to: view.rpc, timeout: Self.copyTimeout) { [weak self] in
+                self?.hear($0, of: view.name)
+            }
+        }
+    }
+
     /// What this one is to be asked now, for `hear`; nil while it need not be.
     func question(to name: String) -> API.CopyHeat? {
         let peer = peers[name]
@@ -243,22 +254,6 @@ final class HeatStore {
             guard case .success = result else { return }
             self?.peers[name]?.mark = copy.mark
             if copy.more { self?.peers[name]?.askedAt = .origin }
-        }
-    }
-}
-
-extension ControllerServer {
-    private static let copyTimeout = Nanoseconds.seconds(5)
-
-    /// Twice a second. Every controller asks every other one, so a copy is whole as long as one of them has it.
-    func keepHeat() {
-        heat.advance(cluster: home.cluster)
-        for view in controllerViews() where view.name != settings.core.name && view.reachable {
-            guard let request = heat.question(to: view.name) else { continue }
-            ask(view.rpc, request, timeout: Self.copyTimeout) {
-                [weak self] (answer: Result<HeatCopy, DatabaseError>) in
-                self?.heat.hear(answer, of: view.name)
-            }
         }
     }
 }

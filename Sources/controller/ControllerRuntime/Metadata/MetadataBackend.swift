@@ -1,6 +1,7 @@
 // The interface between the server and the two metadata backends: storage and controller election.
 
 import AdminAPI
+import ControllerCore
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -50,4 +51,12 @@ protocol MetadataBackend: AnyObject {
     /// The controllers, for operators; `acting`: whether this one acts, and in which term.
     func controllerViews(acting term: UInt64?, admin: String) -> [ControllerView]
     func controllersView(acting term: UInt64?, admin: String) -> ControllersView
+}
+
+extension MetadataBackend {
+    /// The state of the format upgrade in this controller's copy of the metadata.
+    var formatUpgrade: FormatUpgrade {
+        guard let state else { return FormatUpgrade() }
+        return (try? FormatUpgrade { state.get($0)?.value }) ?? FormatUpgrade(level: .highest)
+    }
 }

@@ -43,11 +43,10 @@ final class ControllerPages: Sendable {
 
     func publish(targets: [String: [ScrapeTarget]]) { self.targets.withLock { $0 = targets } }
 
-    func publish(_ server: ControllerServer) {
-        let sessions = server.sessions.values
+    func publish(_ core: CoreDriver, sessions: [ControllerSession]) {
         let waiting = sessions.reduce(0) { $0 + $1.requestsWaiting }
         let unsent = sessions.reduce(0) { $0 + $1.connection.pendingBytes }
-        let controller = server.controller
+        let controller = core.controller
         let open = controller?.storedOperations.count { !$0.record.isFinished } ?? 0
         let page =
             "{\"acting\":\(controller?.isActing ?? false)"
@@ -57,9 +56,9 @@ final class ControllerPages: Sendable {
             + ",\"table_procedures\":\(controller?.proceduresInFlight ?? 0)"
             + ",\"operations_open\":\(open)"
             + ",\"metadata_revision\":"
-            + "\"\(server.home.state?.revision.rawValue ?? 0)\"}\n"
+            + "\"\(core.backend.state?.revision.rawValue ?? 0)\"}\n"
         queues.withLock { $0 = page }
-        let obstacle = server.home.obstacle
+        let obstacle = core.backend.obstacle
         reason.withLock { $0 = obstacle }
     }
 }

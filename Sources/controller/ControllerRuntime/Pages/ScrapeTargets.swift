@@ -1,6 +1,7 @@
-// What Prometheus is to watch, as its `http_sd_configs` ask for it. Every controller tells it, whether it acts or not: a
-// target that none names any more is not watched, and nobody hears that it is down.
+// The targets for Prometheus's `http_sd_configs`. Standbys serve them too: a target that no controller lists is not
+// scraped, so no alert would report it as down.
 
+import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
@@ -41,50 +42,52 @@ extension ScrapeTarget {
     }
 }
 
-/// Daemons that are known while they are connected.
+/// Remembers targets whose address is known only while they are connected.
 struct TargetMemory {
     private static let length = Nanoseconds.seconds(86_400)
 
     private var seen: [String: (target: ScrapeTarget, at: Instant)] = [:]
 
-    mutating func note(_ targets: [ScrapeTarget], now: Instant) {
+    mutating func record(_ targets: [ScrapeTarget], now: Instant) {
         for target in targets where !target.address.isEmpty { seen[target.name] = (target, now) }
         seen = seen.filter { now - $0.value.at <= Self.length }
     }
 
-    /// In order of their names.
+    /// Sorted by name.
     var targets: [ScrapeTarget] { seen.values.map(\.target).sorted { $0.name < $1.name } }
 }
 
-extension ControllerServer {
-    /// Also before the first time: by then all that run are connected.
-    static let targetsInterval = Nanoseconds.seconds(5)
+/// Builds the lists of targets from this controller's copy of the metadata.
+struct ScrapeTargetFinder {
+    /// This is also the delay of the first list, by which time all running daemons have connected.
+    static let interval = Nanoseconds.seconds(5)
 
-    func publishTargets() {
-        guard let state = home.state else { return }
+    private var controllers = TargetMemory()
+
+    /// Returns the targets by Prometheus job. `routers` are listed in addition to the stored ones.
+    mutating func targets(
+        in state: RevisionedState, routers: [Hello], controllers members: [ControllerView],
+        now: Instant
+    ) -> [String: [ScrapeTarget]] {
         let nodes = state.range(prefix: Security.nodePrefix).compactMap { record in
             try? ByteReader.decode(record.value) { (reader) throws(DatabaseError) in
                 try Node(from: &reader)
             }
         }
-        // Below format version 6 nothing is stored, so each controller goes by what it remembers.
-        let seen = rise.level >= .routerMembers ? routers : levels.routers.values.map(\.hello)
         let routerTargets = ScrapeTarget.routers(
             stored: state.range(prefix: RouterMember.keyPrefix).compactMap {
                 try? RouterMember(decoding: $0.value).identity
-            }, seen: seen.map(RouterIdentity.init))
-        let members = controllerViews()
-        controllerTargets.note(
-            members.map { ScrapeTarget(name: $0.name, address: $0.admin) }, now: loop.now)
-        pages.publish(targets: [
-            // The name of one that was wiped went to another node.
+            }, seen: routers.map(RouterIdentity.init))
+        controllers.record(members.map { ScrapeTarget(name: $0.name, address: $0.admin) }, now: now)
+        return [
+            // A name with a tilde belongs to a wiped node, whose original name another node has taken.
             "kvnode": nodes.filter { !$0.name.contains("~") && !$0.adminAddress.isEmpty }.map {
                 ScrapeTarget(name: $0.name, address: $0.adminAddress, zone: $0.zone)
             },
             "kvrouter": routerTargets,
-            "kvcontrollerd": controllerTargets.targets.filter { target in
+            "kvcontrollerd": controllers.targets.filter { target in
                 members.contains { $0.name == target.name }
             },
-        ])
+        ]
     }
 }

@@ -6,15 +6,14 @@ import KVBase
 import RPC
 import SecurityCore
 import ShardCore
-import Trust
 
-extension ControllerServer {
-    /// Nil: no role. Unauthenticated callers get here only if authentication is optional, and have full access.
-    func role(of speaker: RemotePeer) -> OperatorRole? {
+extension SecurityState {
+    /// Nil if the peer has no role. Unauthenticated callers get here only if authentication is optional, and have full access.
+    func role(ofPeer speaker: RemotePeer) -> OperatorRole? {
         switch speaker {
         case .nobody: return .admin
         case .joiner: return nil
-        case .member(let identity): return keyring.state.role(of: identity)
+        case .member(let identity): return role(of: identity)
         }
     }
 
@@ -23,18 +22,18 @@ extension ControllerServer {
         func scope(_ name: String) -> RecordScope {
             DatabaseID(tableName: name) != nil ? .keyspace : .table(name)
         }
-        let (source, state) = (restore.source.name, keyring.state)
+        let source = restore.source.name
         let caller: User? =
             switch principal {
             // A token has no permissions on tables.
             case .token(let token): User(name: token.name, role: token.role)
             case .peer(.member(let identity)) where identity.kind == .user:
-                state.user(named: identity.name)
+                user(named: identity.name)
             // Any other peer that may restore is an admin.
             case .peer: nil
             }
         guard let caller,
-            let reader = state.unauthorizedReader(
+            let reader = unauthorizedReader(
                 ofCopy: scope(restore.name), from: scope(source), by: caller)
         else { return }
         throw DatabaseError(
@@ -57,14 +56,14 @@ extension ControllerServer {
     }
 
     private func refusal(of endpoint: Endpoint, toPeer speaker: RemotePeer) -> DatabaseError? {
-        let role = role(of: speaker)
+        let role = role(ofPeer: speaker)
         if let role, role >= endpoint.role { return nil }
         guard case .member(let identity) = speaker, identity.kind == .user else {
             return DatabaseError(
                 .refused, "permission denied: \(endpoint.verb) is for operators only")
         }
         let name = identity.name
-        guard let user = keyring.state.user(named: name), user.isEnabled else {
+        guard let user = self.user(named: name), user.isEnabled else {
             return DatabaseError(
                 .unauthenticated, "there is no user \(name), or it is disabled")
         }

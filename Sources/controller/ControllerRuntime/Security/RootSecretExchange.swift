@@ -1,8 +1,4 @@
-// Distributes the CA root secret. Controllers push it to their peers' registered addresses. It
-// cannot be requested, even with a certificate forged from a stolen secret.
-
 import AdminAPI
-import ControllerCore
 import Cryptography
 import EventLoop
 import KVBase
@@ -12,88 +8,109 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
-/// Connects only to controllers, as this controller, and uses TLS in every security mode.
-final class RootSecretClient: ConnectionSecurity {
-    let transport: RPCTransport
-    private unowned let server: ControllerServer
-
-    init(_ server: ControllerServer) {
-        self.server = server
-        transport = RPCTransport(loop: server.loop)
-        transport.security = self
+/// Holds the signing keys of the CAs, and distributes the root secret from which they derive. Controllers push it to
+/// their peers' registered addresses. It cannot be requested, even with a certificate forged from a stolen secret.
+final class RootSecretExchange {
+    /// Rebuilt when the secret or the CAs change.
+    private struct DerivedKeys {
+        var secret: Bytes = []
+        var authorities: [CertificateAuthority] = []
+        var signers: [UInt32: Signer] = [:]
     }
 
-    var dialling: TLSContext? { server.keyring.secureDialling }
-    var accepting: TLSContext? { nil }
-    var takesPlainText: Bool { false }
+    private static let requestTimeout = Nanoseconds.seconds(2)
+    /// Even a controller that has the secret is asked again after this time, because it may have lost its disk.
+    private static let refreshInterval = Nanoseconds.seconds(30)
 
-    func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
-        guard hello.role == .controller, let certificate,
-            certificate.identity == Identity(.controller, hello.name)
-        else {
-            return DatabaseError(
-                .unauthenticated, "\(hello.name) did not present a controller certificate")
+    private let core: CoreDriver
+    private let keyring: Keyring
+    private let peers: ControllerPeers
+    private let dials: DialThrottle
+    private let log: ComponentLog
+    private lazy var client = RootSecretClient(keyring, loop: core.loop)
+    private var keys = DerivedKeys()
+    /// The latest response of each other controller, by name.
+    private var responses: [String: (view: SealView, at: Instant)] = [:]
+
+    init(
+        core: CoreDriver, keyring: Keyring, peers: ControllerPeers, dials: DialThrottle,
+        log: ComponentLog
+    ) {
+        self.core = core
+        self.keyring = keyring
+        self.peers = peers
+        self.dials = dials
+        self.log = log
+    }
+
+    /// The keys of the CAs that this controller can sign for, by CA number.
+    var signers: [UInt32: Signer] {
+        let (secret, authorities) = (keyring.seal ?? [], keyring.state.authorities)
+        if keys.secret != secret || keys.authorities != authorities {
+            keys = DerivedKeys(secret: secret, authorities: authorities)
+            for authority in authorities {
+                keys.signers[authority.number] = RootSecret.signer(for: authority, seal: secret)
+            }
         }
-        return nil
+        return keys.signers
     }
-}
 
-extension ControllerServer {
-    private static let askTimeout = Nanoseconds.seconds(2)
-    /// One that nothing is to be brought to may have lost its disk since.
-    private static let askInterval = Nanoseconds.seconds(30)
+    /// The signing CA. Nil if there is none or this controller lacks its root secret.
+    var signer: Signer? { keyring.state.signing.flatMap { signers[$0.number] } }
 
-    /// What this controller has.
-    func sealView() -> SealView {
+    /// Nil for a controller that has not responded over TLS.
+    func status(ofController name: String) -> SealView? {
+        name == core.name ? ownStatus() : responses[name]?.view
+    }
+
+    private func ownStatus() -> SealView {
         SealView(
-            name: settings.core.name, number: keyring.state.number, signs: signers.keys.sorted())
+            name: core.name, number: keyring.state.number, signs: signers.keys.sorted())
     }
 
     /// Sends the root secret to controllers that cannot sign for all CAs that this one can, and
     /// learns their progress. Standbys do so too, since the active controller may lack the secret.
-    func exchangeRootSecrets() {
+    func exchange() {
         guard keyring.state.signing != nil, keyring.secureDialling != nil else { return }
-        let own = sealView()
-        for view in controllerViews() where view.name != settings.core.name && view.reachable {
+        let own = ownStatus()
+        for view in peers.reachable() {
             let identity = Identity(.controller, view.name)
-            if let (known, at) = look.controllers[view.name], loop.now < at + Self.askInterval,
+            if let (known, at) = responses[view.name], core.loop.now < at + Self.refreshInterval,
                 known.number >= own.number, own.signs.allSatisfy(known.signs.contains)
             {
                 continue
             }
-            guard look.mayDial(identity, now: loop.now) else { continue }
-            look.dialling.insert(identity)
-            PeerRequest.send(
+            guard dials.mayDial(identity, now: core.loop.now) else { continue }
+            dials.begin(identity)
+            peers.send(
                 API.ShareRootSecret(secret: HexText.encode(keyring.seal ?? [])), to: view.rpc,
-                transport: courier.transport,
-                hello: Hello(role: .operatorTool, cluster: home.cluster, name: settings.core.name),
-                timeout: Self.askTimeout
+                timeout: Self.requestTimeout, over: client.transport
             ) { [weak self] (result: Result<SealView, DatabaseError>) in
                 guard let self else { return }
                 let answer = (try? result.get()).flatMap { $0.name == identity.name ? $0 : nil }
-                look.dialled(identity, answers: answer != nil, now: loop.now)
-                if let answer { look.controllers[identity.name] = (answer, loop.now) }
+                dials.end(identity, succeeded: answer != nil, now: core.loop.now)
+                if let answer { responses[identity.name] = (answer, core.loop.now) }
             }
         }
     }
 
     /// Discards the secrets of retired CAs.
-    func trimRootSecret(to state: SecurityState) {
+    func trim(to state: SecurityState) {
         guard let seal = keyring.seal, seal.count > RootSecret.secretByteCount,
             state.authorities.count == 1
         else { return }
         let needed = RootSecret.trimmed(seal, to: state.authorities)
-        if needed != seal { keep(needed) }
+        if needed != seal { store(needed) }
     }
 
-    private func keep(_ seal: Bytes) {
+    private func store(_ seal: Bytes) {
         do throws(DatabaseError) { try keyring.store(seal: seal) } catch {
             log.warning("cannot store the CA root secret", [LogField("reason", error.message)])
         }
     }
 
     /// Stores a root secret sent by another controller.
-    func storeRootSecret(_ call: APICall<API.ShareRootSecret>) throws(DatabaseError) {
+    func receive(_ call: APICall<API.ShareRootSecret>) throws(DatabaseError) {
         guard case .peer(.member(let identity)) = call.caller.principal,
             identity.kind == .controller
         else {
@@ -106,6 +123,32 @@ extension ControllerServer {
         let own = keyring.seal ?? []
         let seal = RootSecret.joined(own, with: offered, for: keyring.state.authorities)
         if seal != own { try keyring.store(seal: seal) }
-        call.succeed(sealView())
+        call.succeed(ownStatus())
+    }
+}
+
+/// Connects only to controllers, as this controller, and uses TLS in every security mode.
+private final class RootSecretClient: ConnectionSecurity {
+    let transport: RPCTransport
+    private let keyring: Keyring
+
+    init(_ keyring: Keyring, loop: EventLoop) {
+        self.keyring = keyring
+        transport = RPCTransport(loop: loop)
+        transport.security = self
+    }
+
+    var dialling: TLSContext? { keyring.secureDialling }
+    var accepting: TLSContext? { nil }
+    var takesPlainText: Bool { false }
+
+    func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
+        guard hello.role == .controller, let certificate,
+            certificate.identity == Identity(.controller, hello.name)
+        else {
+            return DatabaseError(
+                .unauthenticated, "\(hello.name) did not present a controller certificate")
+        }
+        return nil
     }
 }

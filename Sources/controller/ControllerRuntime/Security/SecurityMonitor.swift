@@ -1,5 +1,4 @@
-// Distributes the security state to all daemons and tracks their progress.
-
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -12,111 +11,88 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
-/// What the active controller knows of other daemons' security beyond the stored metadata.
-struct ObservedSecurity {
-    /// Nodes that showed who they are when they were dialled by TLS.
-    var securely: Set<Identity> = []
-    /// What other controllers said last, by name: by TLS too.
-    var controllers: [String: (view: SealView, at: Instant)] = [:]
-    /// Nodes and controllers that are being dialled, and when those that did not answer so are dialled again.
-    var dialling: Set<Identity> = []
-    var dialledAgain: [Identity: Instant] = [:]
-    /// When each unauthenticated peer was last seen, by name and host.
-    var unproven: [Stranger: UInt64] = [:]
-    /// Of the state that this controller has read last in its copy of the metadata.
-    var revision = Revision.none
-
-    struct Stranger: Hashable {
+/// Distributes the security state to all daemons, and reports to the core how far each has adopted it.
+final class SecurityMonitor {
+    private struct Peer: Hashable {
         var name: String
         var host: String
     }
 
-    func mayDial(_ identity: Identity, now: Instant) -> Bool {
-        !dialling.contains(identity) && dialledAgain[identity].map { now >= $0 } ?? true
-    }
-
-    mutating func dialled(_ identity: Identity, answers: Bool, now: Instant) {
-        dialling.remove(identity)
-        dialledAgain[identity] = answers ? nil : now + Self.dialInterval
-    }
-
-    private static let dialInterval = Nanoseconds.seconds(3)
-    static let strangersMax = 1_000
-    /// In milliseconds.
-    static let strangerMemory: UInt64 = 86_400_000
-}
-
-/// Keys derived from this controller's root secret. Rebuilt when the secret or the CAs change.
-struct RootSecretKeys {
-    var seal: Bytes = []
-    var authorities: [CertificateAuthority] = []
-    var signers: [UInt32: Signer] = [:]
-}
-
-extension ControllerServer {
     private static let dialsMax = 32
+    private static let unauthenticatedMax = 1_000
+    private static let unauthenticatedMemoryMillis: UInt64 = 86_400_000
 
-    /// The authorities that this controller can sign for, by number, with their keys.
-    var signers: [UInt32: Signer] {
-        let (seal, authorities) = (keyring.seal ?? [], keyring.state.authorities)
-        if ownSeal.seal != seal || ownSeal.authorities != authorities {
-            ownSeal = RootSecretKeys(seal: seal, authorities: authorities)
-            for authority in authorities {
-                ownSeal.signers[authority.number] = RootSecret.signer(for: authority, seal: seal)
-            }
-        }
-        return ownSeal.signers
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let keyring: Keyring
+    private let rootSecret: RootSecretExchange
+    private let dials: DialThrottle
+    private let metrics: SecurityMetrics
+    private let log: ComponentLog
+    /// The nodes that proved their identity to a TLS probe.
+    private var verifiedNodes: Set<Identity> = []
+    /// When each unauthenticated peer was last seen, in milliseconds since 1970.
+    private var unauthenticated: [Peer: UInt64] = [:]
+    /// The revision of the security state that was last read from this controller's copy of the metadata.
+    private var revision = Revision.none
+
+    init(
+        core: CoreDriver, sessions: SessionTable, keyring: Keyring, rootSecret: RootSecretExchange,
+        dials: DialThrottle, metrics: SecurityMetrics, log: ComponentLog
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.keyring = keyring
+        self.rootSecret = rootSecret
+        self.dials = dials
+        self.metrics = metrics
+        self.log = log
     }
 
-    /// The signing CA. Nil if there is none or this controller lacks its root secret.
-    var signer: Signer? { keyring.state.signing.flatMap { signers[$0.number] } }
-
-    // MARK: Telling
-
-    /// What counts is stored: all daemons hear of it at once. Controllers find it in their copy of the metadata.
-    func tell(_ state: SecurityState) {
+    /// Sends a newly stored state to nodes and routers. Standbys find it in their copy of the metadata.
+    func distribute(_ state: SecurityState) {
         keyring.learn(state)
-        trimRootSecret(to: state)
-        for session in sessions.values { session.tell(state) }
+        rootSecret.trim(to: state)
+        for session in sessions.values { session.send(state) }
     }
 
-    /// Twice a second.
-    func lookAtSecurity() {
-        readSecurity()
-        exchangeRootSecrets()
-        guard isActing, let controller else {
-            (look.securely, look.unproven) = ([], [:])
+    /// Called twice a second.
+    func check() {
+        readState()
+        rootSecret.exchange()
+        guard core.isActing, let controller = core.controller else {
+            (verifiedNodes, unauthenticated) = ([], [:])
             return
         }
         let state = controller.security.state
-        offerSecurity()
-        noteStrangers()
-        securityMetrics.update(
-            controller.security, clock: EventLoop.wallClockNanoseconds() / 1_000_000)
+        offerInitialState()
+        recordUnauthenticatedPeers()
+        metrics.update(
+            controller.security, clock: EventLoop.wallClockMillis())
         guard state.number > 0 else { return }
         let members = members(state)
-        step(.securityMembers(members))
+        core.step(.securityMembers(members))
         for member in members where member.isUp && !member.takesTLS {
             dial(member.identity, state, controller)
         }
     }
 
-    /// Gives the core what this controller goes by, while the metadata have nothing.
-    func offerSecurity() {
-        guard controller?.security.state.number == 0, keyring.state.number > 0 else { return }
-        step(.foundSecurity(keyring.state))
+    /// Gives the core this controller's own state, as long as the metadata has none.
+    func offerInitialState() {
+        guard core.controller?.security.state.number == 0, keyring.state.number > 0 else { return }
+        core.step(.foundSecurity(keyring.state))
     }
 
-    /// Controllers that stand by go by their copy.
-    private func readSecurity() {
-        guard let copy = home.state else { return }
-        guard let record = copy.get(Security.storeKey) else { return leaveFounding(copy) }
-        guard record.modRevision != look.revision else { return }
+    /// Standbys learn the state from their copy of the metadata.
+    private func readState() {
+        guard let copy = core.backend.state else { return }
+        guard let record = copy.get(Security.storeKey) else { return adoptOpenMode(copy) }
+        guard record.modRevision != revision else { return }
         do throws(DatabaseError) {
             keyring.learn(try Security.state(in: record.value))
-            look.revision = record.modRevision
+            revision = record.modRevision
         } catch {
-            // Whoever comes to act ends with it.
+            // A controller that tries to take over fails on the same record.
             log.error(
                 "cannot read the cluster's security state", [LogField("reason", error.message)])
         }
@@ -124,8 +100,8 @@ extension ControllerServer {
 
     /// `security.mode` applies to new clusters only. A controller that joins a cluster without
     /// authentication adopts that cluster's mode.
-    private func leaveFounding(_ copy: RevisionedState) {
-        guard keyring.state.number == 1, !rise.isFounding,
+    private func adoptOpenMode(_ copy: RevisionedState) {
+        guard keyring.state.number == 1, !core.backend.formatUpgrade.isFounding,
             !copy.range(prefix: Security.nodePrefix).isEmpty
         else { return }
         log.warning(
@@ -142,31 +118,30 @@ extension ControllerServer {
             guard let identity = session.connection.peer?.identity else { continue }
             connected[identity, default: []].append(session)
         }
-        return (controller?.daemons ?? []).map { daemon in
+        return (core.controller?.daemons ?? []).map { daemon in
             let identity = Identity(daemon.kind.identity, daemon.name)
             let known = connected[identity] ?? []
             var member = SecurityMember(
                 identity: identity, isUp: daemon.isUp,
-                taken: known.map(\.securityTaken).max() ?? 0,
-                takesTLS: daemon.kind == .router || look.securely.contains(identity),
+                taken: known.map(\.securityConfirmed).max() ?? 0,
+                takesTLS: daemon.kind == .router || verifiedNodes.contains(identity),
                 hasSeal: false, isPlain: known.contains { $0.connection.speaker == .nobody })
             guard daemon.kind == .controller else {
-                // Who has a certificate takes TLS.
+                // A daemon that has a certificate accepts TLS.
                 if !known.isEmpty, !member.isPlain { member.takesTLS = true }
                 // A node that is refused must not replace the key of the one that has the name.
                 let admitted = known.filter {
-                    daemon.kind != .node || controller?.nodes.id(on: $0.id) != nil
+                    daemon.kind != .node || core.controller?.nodes.id(on: $0.id) != nil
                 }
                 member.shown =
                     admitted.lazy.compactMap(\.connection.certificate)
-                    .compactMap { [self] in news($0, of: identity, state) }.first
+                    .compactMap { [self] in unrecordedHolder($0, of: identity, state) }.first
                 return member
             }
-            let isOwn = daemon.name == settings.core.name
-            let view = isOwn ? sealView() : look.controllers[daemon.name]?.view
+            let view = rootSecret.status(ofController: daemon.name)
             member.taken = view?.number ?? 0
             member.takesTLS = view != nil
-            // The secret of one that leaves may be lost.
+            // The secret of a CA that is being retired may be lost.
             member.hasSeal = state.authorities.allSatisfy {
                 $0.number == 0 || $0.phase == .leaving || view?.signs.contains($0.number) == true
             }
@@ -174,13 +149,13 @@ extension ControllerServer {
         }
     }
 
-    /// What a daemon has proven itself with, unless the metadata have it.
-    private func news(
+    /// The certificate that a daemon presented, unless the metadata already records it.
+    private func unrecordedHolder(
         _ certificate: Certificate, of identity: Identity, _ state: SecurityState
     ) -> CertificateHolder? {
         let issuedAt = CertificateSerial.issuedAt(certificate.serial)
         let key = SHA256.digest(certificate.publicKey)
-        guard controller?.security.isNews(identity, key: key, issuedAt: issuedAt) == true,
+        guard core.controller?.security.isNews(identity, key: key, issuedAt: issuedAt) == true,
             let authority = state.clustersAuthority(of: certificate)
         else { return nil }
         return CertificateHolder(
@@ -189,75 +164,65 @@ extension ControllerServer {
             authority: authority.number)
     }
 
-    /// Sees whether who dials this node by TLS meets it: only then do all dial so.
+    /// Checks that the node can be reached over TLS. Daemons dial with TLS only once that holds for all nodes.
     private func dial(_ identity: Identity, _ state: SecurityState, _ controller: Controller) {
-        guard identity.kind == .node, look.dialling.count < Self.dialsMax,
-            look.mayDial(identity, now: loop.now),
+        guard identity.kind == .node, dials.count < Self.dialsMax,
+            dials.mayDial(identity, now: core.loop.now),
             state.hasOperatorsAuthority || controller.security.certificate(of: identity) != nil,
             let node = controller.nodes.elements.first(where: { $0.record.name == identity.name }),
             let address = try? SocketAddress.parse(node.record.rpcAddress),
             let context = try? TLSContext(
                 .dials, chain: [], key: nil, authorities: keyring.credentials.trusted)
         else { return }
-        look.dialling.insert(identity)
-        TLSProbe.dial(address, context, loop: loop) { [weak self] shown in
+        dials.begin(identity)
+        TLSProbe.dial(address, context, loop: core.loop) { [weak self] shown in
             guard let self else { return }
-            look.dialled(identity, answers: shown == identity, now: loop.now)
-            if shown == identity { look.securely.insert(identity) }
+            dials.end(identity, succeeded: shown == identity, now: core.loop.now)
+            if shown == identity { verifiedNodes.insert(identity) }
         }
     }
 
-    // MARK: Strangers
+    // MARK: Unauthenticated peers
 
     /// Records the peers that requiring authentication would lock out.
-    private func noteStrangers() {
-        let now = EventLoop.wallClockNanoseconds() / 1_000_000
-        look.unproven = look.unproven.filter { now < $0.value + ObservedSecurity.strangerMemory }
+    private func recordUnauthenticatedPeers() {
+        let now = EventLoop.wallClockMillis()
+        unauthenticated = unauthenticated.filter {
+            now < $0.value + Self.unauthenticatedMemoryMillis
+        }
         for session in sessions.values {
             guard let peer = session.connection.peer else { continue }
             let host = session.connection.remoteAddress.host
             if session.connection.speaker == .nobody {
-                note(peer, host, at: now)
+                record(peer, host, at: now)
             } else if peer.role.isDaemon {
-                // It came without proof before it had a certificate.
-                look.unproven[ObservedSecurity.Stranger(name: peer.name, host: host)] = nil
+                // The daemon connected unauthenticated before it had a certificate.
+                unauthenticated[Peer(name: peer.name, host: host)] = nil
             }
         }
     }
 
-    /// Tools are gone before anybody looks.
-    func noteStranger(on session: ControllerSession) {
+    /// Called for each new connection, because tools disconnect before the next `check`.
+    func recordIfUnauthenticated(_ session: ControllerSession) {
         guard session.connection.speaker == .nobody, let peer = session.connection.peer else {
             return
         }
-        note(
+        record(
             peer, session.connection.remoteAddress.host,
-            at: EventLoop.wallClockNanoseconds() / 1_000_000)
+            at: EventLoop.wallClockMillis())
     }
 
-    private func note(_ peer: Hello, _ host: String, at now: UInt64) {
-        let stranger = ObservedSecurity.Stranger(name: peer.name, host: host)
-        guard look.unproven[stranger] != nil || look.unproven.count < ObservedSecurity.strangersMax
+    private func record(_ peer: Hello, _ host: String, at now: UInt64) {
+        let key = Peer(name: peer.name, host: host)
+        guard unauthenticated[key] != nil || unauthenticated.count < Self.unauthenticatedMax
         else { return }
-        look.unproven[stranger] = now
+        unauthenticated[key] = now
     }
-}
 
-extension ControllerSession {
-    /// Of nodes and routers that know its level.
-    func tell(_ state: SecurityState) {
-        guard let peer = connection.peer, peer.role == .node || peer.role == .router,
-            peer.levels.highest >= FormatVersion.authentication.rawValue, state.number > 0
-        else { return }
-        let told = peer.role == .router ? state : state.withoutPasswords
-        connection.send(.security) { told.encode(into: &$0) }
-        // Who answers what was sent behind it has taken it.
-        securityTold.append(state.number)
-        connection.didMeasure = { [weak self] _ in
-            guard let self, !securityTold.isEmpty else { return }
-            securityTaken = securityTold.removeFirst()
-        }
-        connection.ping()
+    func unauthenticatedPeers() -> [StrangerView] {
+        unauthenticated.map {
+            StrangerView(name: $0.key.name, host: $0.key.host, lastSeen: $0.value)
+        }.sorted { ($0.name, $0.host) < ($1.name, $1.host) }
     }
 }
 
@@ -271,7 +236,7 @@ extension FormatUpgrade.Daemon.Kind {
     }
 }
 
-/// Dials by TLS, looks at who answers, and hangs up.
+/// Connects with TLS, reports the peer's identity, and disconnects.
 private final class TLSProbe: TCPConnectionDelegate {
     private static let timeout = Nanoseconds.seconds(2)
 

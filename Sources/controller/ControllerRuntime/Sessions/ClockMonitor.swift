@@ -1,39 +1,78 @@
-// Wall clocks: a controller that stands by compares its own with the active one's, and the active
-// one knows what every daemon that is connected found.
-
 import ControllerCore
 import EventLoop
 import KVBase
 import RPC
-import ShardCore
-import Trust
 import WireProtocol
 
-/// A connection of a controller that stands by to the active one; used for nothing else, so that it
-/// is the same whatever keeps the metadata.
-final class ClockLink: RPCConnectionDelegate {
-    let address: String
-    private var client: RPCClient?
+/// Compares wall clocks. A standby measures its offset from the active controller, which learns the offset of every
+/// connected daemon.
+final class ClockMonitor {
 
-    init(_ text: String, _ address: SocketAddress, server: ControllerServer) {
-        self.address = text
-        client = RPCClient(
-            transport: server.transport, address: address,
-            hello: { [unowned server] in server.hello() }, delegate: self)
-        didMeasure = { [unowned server] in
-            server.metrics.clockOffset.record(
-                $0, from: $1, now: server.loop.now, wallClock: EventLoop.wallClockNanoseconds())
-        }
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let peers: ControllerPeers
+    private let offset: ClockOffset
+    /// Nil on the active controller.
+    private var link: ClockLink?
+
+    init(core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, offset: ClockOffset) {
+        self.core = core
+        self.sessions = sessions
+        self.peers = peers
+        self.offset = offset
     }
 
-    private var didMeasure: (RoundTrip, String) -> Void = { _, _ in }
+    /// Called twice a second.
+    func compare() {
+        let standing = core.standing
+        if standing.isActing { offset.takeOwn(now: core.loop.now) }
+        let wanted = standing.isActing ? "" : standing.address
+        if link?.address != wanted {
+            link?.close()
+            link = (try? SocketAddress.parse(wanted)).map {
+                ClockLink(wanted, $0, peers: peers, offset: offset)
+            }
+        }
+        link?.ping(clockOffset: offset.value(at: core.loop.now))
+        core.step(.clocksAhead(clocksAhead()))
+    }
+
+    /// A daemon whose clock was too far ahead stays listed until it is within half the bound.
+    private func clocksAhead() -> [ConnectionID] {
+        for session in sessions.values {
+            let bound = ClockOffset.warningBound.count / (session.isClockAhead ? 2 : 1)
+            session.isClockAhead = (session.connection.peerClockOffset ?? 0) > Int64(bound)
+        }
+        return sessions.values.filter(\.isClockAhead).map(\.id)
+    }
+}
+
+/// A standby's connection to the active controller. It carries only pings, so that it works with either backend.
+private final class ClockLink: RPCConnectionDelegate {
+    let address: String
+    private let loop: EventLoop
+    private let offset: ClockOffset
+    private var client: RPCClient?
+
+    init(_ text: String, _ address: SocketAddress, peers: ControllerPeers, offset: ClockOffset) {
+        self.address = text
+        self.offset = offset
+        loop = peers.transport.loop
+        client = RPCClient(
+            transport: peers.transport, address: address,
+            hello: { [unowned peers] in peers.hello() }, delegate: self)
+    }
+
+    private func record(_ trip: RoundTrip, from name: String) {
+        offset.record(trip, from: name, now: loop.now, wallClock: EventLoop.wallClockNanoseconds())
+    }
 
     func close() { client?.close() }
     func ping(clockOffset: Int64?) { client?.connection?.ping(clockOffset: clockOffset) }
 
     func connectionDidOpen(_ connection: RPCConnection) {
         let name = connection.peer?.name ?? ""
-        connection.didMeasure = { [weak self] in self?.didMeasure($0, name) }
+        connection.didMeasure = { [weak self] in self?.record($0, from: name) }
         connection.ping()
     }
 
@@ -45,32 +84,4 @@ final class ClockLink: RPCConnectionDelegate {
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {}
-}
-
-extension ControllerServer {
-    /// Called twice a second.
-    func compareClocks() {
-        let standing = standing
-        if standing.isActing { metrics.clockOffset.takeOwn(now: loop.now) }
-        let wanted = standing.isActing ? "" : standing.address
-        if clockLink?.address != wanted {
-            clockLink?.close()
-            clockLink = (try? SocketAddress.parse(wanted)).map {
-                ClockLink(wanted, $0, server: self)
-            }
-        }
-        clockLink?.ping(clockOffset: metrics.clockOffset.value(at: loop.now))
-        step(.clocksAhead(clocksAhead()))
-    }
-
-    /// Connections of daemons whose clock is too far ahead, until it is well within the bound again.
-    private func clocksAhead() -> [ConnectionID] {
-        for session in sessions.values {
-            let bound = ClockOffset.warningBound.count / (session.isClockAhead ? 2 : 1)
-            let offset = session.connection.peerClockOffset ?? 0
-            session.isClockAhead = offset > Int64(bound)
-        }
-        return sessions.values.filter(\.isClockAhead).map(\.id)
-    }
-
 }

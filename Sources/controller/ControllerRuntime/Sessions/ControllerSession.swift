@@ -1,7 +1,4 @@
-// One connection to the controller: of a node, a router, or an operator's tool.
-
 import ControllerCore
-import EventLoop
 import KVBase
 import RPC
 import SecurityCore
@@ -9,57 +6,64 @@ import ShardCore
 import TelemetryCore
 import WireProtocol
 
+/// Receives what happens on a `ControllerSession`.
+protocol ControllerSessionDelegate: AnyObject {
+    func didOpen(_ session: ControllerSession)
+    func receive(
+        _ kind: FrameKind, _ reader: inout ByteReader, on session: ControllerSession
+    ) throws(DatabaseError)
+    func didClose(_ session: ControllerSession, reason: DatabaseError?)
+}
+
+/// One connection to the controller, from a node, a router, another controller or an operator's tool.
 final class ControllerSession: RPCConnectionDelegate {
+    /// The most table requests of one connection that may be pending.
+    static let requestsWaitingMax = 1_000
+
     let id: ConnectionID
     let connection: RPCConnection
-    private unowned let server: ControllerServer
-    /// Gets every update of the map.
+    private unowned let delegate: any ControllerSessionDelegate
+    /// The peer gets every update of the map.
     var followsMap = false
-    /// Asked for the whole map, which is being made.
+    /// The peer asked for the whole map, which is being encoded.
     var waitsForMap = false
     var mapScope = MapScope.whole
-    /// What waited to be sent when it began to follow: a whole map may take its time.
+    /// The unsent bytes when the peer began to follow. They do not count against its limit, since a whole map is large.
     var wholeMapBytes = 0
     /// Table requests that wait until the map has been sent.
     var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []
-
-    /// Table requests of one connection that wait for their answers.
-    static let requestsWaitingMax = 1_000
     var requestsWaiting = 0
-
-    /// Numbers of the states of the cluster's security that it was told and has not confirmed, and the newest that it has.
-    var securityTold: [UInt64] = []
-    var securityTaken: UInt64 = 0
-
-    /// As of the last look; see `ControllerServer.clocksAhead`.
+    /// The result of the last check by `ClockMonitor`.
     var isClockAhead = false
-    /// The replica of the metadata group that speaks here, once it has introduced itself.
-    private var member: ReplicaID?
-    /// What the node on this connection said of itself last.
-    private(set) var registration: NodeRegistration?
+    /// The peer's replica of the metadata group, once it has introduced itself.
+    var member: ReplicaID?
+    /// The latest registration of the node on this connection.
+    var registration: NodeRegistration?
     /// When telemetry last arrived; nil for a peer that sends none.
-    private var reportedAt: Instant?
+    var reportedAt: Instant?
     /// The peer has announced a clean shutdown.
-    private(set) var isStopping = false
+    var isStopping = false
+    /// The number of the newest security state that the peer has confirmed.
+    private(set) var securityConfirmed: UInt64 = 0
+    private var securityUnconfirmed: [UInt64] = []
 
-    init(id: ConnectionID, connection: RPCConnection, server: ControllerServer) {
+    init(id: ConnectionID, connection: RPCConnection, delegate: any ControllerSessionDelegate) {
         self.id = id
         self.connection = connection
-        self.server = server
+        self.delegate = delegate
     }
 
-    func connectionDidOpen(_ connection: RPCConnection) {
-        server.lookAround(connection)
-        if server.controller?.isActing != true || knowsLevels { stands(server.standing) }
-        if let controller = server.controller, controller.isActing {
-            tell(controller.security.state)
-        }
-        // Before the map, so that a new router enforces quotas from its first command.
-        if connection.peer?.role == .router {
-            server.sendQuotaShares()
-            server.observeRouters()
-        }
-        server.noteStranger(on: self)
+    func connectionDidOpen(_ connection: RPCConnection) { delegate.didOpen(self) }
+
+    func connection(
+        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        var reader = ByteReader(body)
+        try delegate.receive(kind, &reader, on: self)
+    }
+
+    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
+        delegate.didClose(self, reason: reason)
     }
 
     /// Nil unless the peer is a node or router.
@@ -77,138 +81,58 @@ final class ControllerSession: RPCConnectionDelegate {
         reportedAt.map { now - $0 > DaemonSample.staleAfter } ?? false
     }
 
-    /// Programs of the first release would register again, and ask for the map once more.
-    var knowsLevels: Bool { connection.peer.map { $0.levels != .first } ?? false }
+    /// Daemons of the first release do not. If sent the role again, they would register and ask for the map again.
+    var knowsFormatVersions: Bool { connection.peer.map { $0.levels != .first } ?? false }
 
-    func connection(
-        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
-    ) throws(DatabaseError) {
-        var reader = ByteReader(body)
-        if connection.peer?.role == .controller { return try receive(kind, &reader, connection) }
-        switch kind {
-        case .register:
-            // A node registers again when this controller says that it acts.
-            guard server.controller?.isActing == true else { return }
-            var registration = try NodeRegistration(from: &reader)
-            if let peer = connection.peer {
-                (registration.version, registration.levels) = (peer.version, peer.levels)
-            }
-            if case .member(let identity) = connection.speaker, identity.name != registration.name {
-                throw DatabaseError(
-                    .refused,
-                    "the certificate of \(identity) is not valid for the name "
-                        + "\(registration.name)")
-            }
-            self.registration = registration
-            server.register(self)
-        case .nodeHeartbeat:
-            server.step(.heartbeat(id, try NodeHeartbeat(from: &reader)))
-        case .commandOutcomes:
-            let outcomes = try CommandOutcome.list(from: &reader)
-            server.step(.outcomes(id, outcomes))
-            for outcome in outcomes { server.splitChecks.receive(outcome) }
-        case .unreachable:
-            server.step(.unreachable(id, node: try reader.read()))
-        case .clientHeat:
-            var clients: [ClientHeat] = []
-            while !reader.isAtEnd { clients.append(try ClientHeat(from: &reader)) }
-            server.step(.clientHeat(clients))
-            server.health.record(clients, from: id, server)
-        case .quotaUsage:
-            var usage: [QuotaUsage] = []
-            while !reader.isAtEnd { usage.append(try QuotaUsage(from: &reader)) }
-            server.observe(usage, from: id)
-        case .transactionLinks:
-            // `FramePermissions` covers only authenticated connections.
-            guard connection.peer?.role == .router else {
-                throw DatabaseError(.malformed, "protocol error: only routers report transactions")
-            }
-            let report = try LinkReport(from: &reader)
-            if server.controller?.isActing == true { server.step(.transactionLinks(report.links)) }
-        case .telemetry:
-            guard let daemonName else {
-                throw DatabaseError(
-                    .malformed, "protocol error: only nodes and routers send telemetry")
-            }
-            let message = try TelemetryMessage(from: &reader)
-            reportedAt = server.loop.now
-            if message.reports.last?.isStopping == true { isStopping = true }
-            if let peer = connection.peer, peer.role == .router, let report = message.reports.last {
-                server.health.record(peer, hidesNames: report.hidesNames)
-            }
-            server.telemetry.receive(message, from: daemonName, now: server.loop.now)
-        case .watchMap:
-            let revision: Revision = try reader.read()
-            server.watchMap(self, from: revision, reader.isAtEnd ? .whole : try reader.readEnum())
-        case .tableRequest:
-            let token = try reader.readUInt32()
-            let request = try TableRequest(from: &reader)
-            let origin = reader.isAtEnd ? nil : try RequestOrigin(from: &reader)
-            server.tableRequest(request, for: origin, token: token, of: self)
-        case .adminRequest:
-            let token = try reader.readUInt32()
-            server.adminRequest(Bytes(try reader.readRaw(reader.remaining)), token, of: self)
-        case .admission:
-            guard connection.speaker != .nobody else {
-                throw DatabaseError(.refused, "certificate requests are accepted over TLS only")
-            }
-            server.admission(try AdmissionRequest(from: &reader), of: self)
-        default:
-            throw DatabaseError(
-                .malformed, "protocol error: unexpected \(kind) message sent to a controller")
-        }
-    }
+    // MARK: Sending
 
-    /// From another controller.
-    private func receive(
-        _ kind: FrameKind, _ reader: inout ByteReader, _ connection: RPCConnection
-    ) throws(DatabaseError) {
-        guard let quorum = server.quorum else {
-            throw DatabaseError(
-                .refused,
-                "this controller keeps its metadata in etcd and is not a member of an "
-                    + "embedded metadata group")
-        }
-        if kind == .introduction {
-            member = try quorum.receive(
-                try ControllerIntroduction(from: &reader), on: connection)
-            return
-        }
-        guard let member else { return }
-        switch kind {
-        case .peerMessages: try quorum.receive(&reader, from: member)
-        case .snapshotChunk:
-            try quorum.receive(try MetadataChunk(from: &reader), from: member)
-        case .snapshotAck: quorum.receive(try MetadataChunkAck(from: &reader), from: member)
-        default:
-            throw DatabaseError(
-                .malformed, "protocol error: unexpected \(kind) message from a controller")
-        }
-    }
-
-    /// Tells nodes and routers whether this controller acts. One that does not is not asked for the map
-    /// and knows no registration.
-    func stands(_ standing: ControllerStanding) {
+    /// Tells a node or router whether this controller is active. A standby serves no map and accepts no registration.
+    func sendRole(of core: CoreDriver) {
         guard let role = connection.peer?.role, role == .node || role == .router else { return }
-        var standing = standing
-        if !knowsLevels { standing.levels = nil }
+        var standing = core.standing
+        if !knowsFormatVersions { standing.levels = nil }
         standing.takesClientHeat = role == .router
-        if role == .node { standing.copyRate = server.controller?.copyRateLimit }
+        if role == .node { standing.copyRate = core.controller?.copyRateLimit }
         if !standing.isActing {
             (followsMap, waitsForMap) = (false, false)
-            for (_, _, token) in takeHeld() { answer(token, server.notActing) }
+            for (_, _, token) in popHeld() { answer(token, core.notActing) }
         }
         connection.send(.standing) { standing.encode(into: &$0) }
     }
 
-    func takeHeld() -> [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] {
+    func popHeld() -> [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] {
         let taken = held
         held = []
         return taken
     }
 
-    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
-        if reason == .nodeStops { server.step(.nodeStops(id)) }
-        server.closed(self)
+    func answer(_ token: UInt32, _ error: DatabaseError?) {
+        connection.send(.tableResponse) { writer in
+            writer.write(token)
+            writer.write(error)
+        }
+    }
+
+    /// Does nothing unless the peer is a node or router that supports authentication.
+    func send(_ state: SecurityState) {
+        guard let peer = connection.peer, peer.role == .node || peer.role == .router,
+            peer.levels.highest >= FormatVersion.authentication.rawValue, state.number > 0
+        else { return }
+        let visible = peer.role == .router ? state : state.withoutPasswords
+        connection.send(.security) { visible.encode(into: &$0) }
+        // The response to a later ping confirms that the peer has processed the state.
+        securityUnconfirmed.append(state.number)
+        connection.didMeasure = { [weak self] _ in
+            guard let self, !securityUnconfirmed.isEmpty else { return }
+            securityConfirmed = securityUnconfirmed.removeFirst()
+        }
+        connection.ping()
+    }
+
+    func admit(_ admission: Admission?, _ error: DatabaseError?) {
+        connection.send(.admitted) { writer in
+            writer.write(error)
+            admission?.encode(into: &writer)
+        }
     }
 }

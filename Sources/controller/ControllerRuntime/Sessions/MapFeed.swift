@@ -1,9 +1,3 @@
-// The map on its way to those who follow it.
-//
-// A whole one is made off the loop and once for all who wait: with a million shards it takes most of a
-// second, and every follower of the controller before asks the next one for it at the same time. A leader
-// that is silent for so long is no leader any more.
-
 import ControllerCore
 import EventLoop
 import KVBase
@@ -11,60 +5,50 @@ import RPC
 import ShardCore
 import WireProtocol
 
-/// Whole maps as frames.
+/// Sends the cluster map to nodes and routers: first a whole map, then every update.
+///
+/// A whole map is encoded off the loop, once for all who wait. With a million shards that takes most of a second, all
+/// followers ask a new active controller at the same time, and a leader that is silent for so long is deposed.
 final class MapFeed {
-    struct Made: Sendable {
+    private struct EncodedMap: Sendable {
         var revision: Revision
-        /// Shared by all connections that they are sent to.
+        /// All connections share these bytes.
         var frames: [Bytes]
     }
 
-    /// Later ones bring nobody up to date, or nobody asks.
+    /// An encoded map that is unused for this long is dropped.
     private static let keptFor = Nanoseconds.seconds(30)
+    /// A follower with more unsent bytes is disconnected. It asks for the map again when it returns.
+    private static let followerBytesMax = 64 << 20
 
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let didCatchUp: (ControllerSession) -> Void
     private let jobs: BackgroundJobs
-    private var made: [MapScope: Made] = [:]
-    private var making: Set<MapScope> = []
+    private var encoded: [MapScope: EncodedMap] = [:]
+    private var encoding: Set<MapScope> = []
     private var usedAt = Instant.origin
 
-    init(_ loop: EventLoop) { jobs = BackgroundJobs(loop) }
+    init(
+        core: CoreDriver, sessions: SessionTable, didCatchUp: @escaping (ControllerSession) -> Void
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.didCatchUp = didCatchUp
+        jobs = BackgroundJobs(core.loop)
+    }
 
     func close() { jobs.close() }
 
-    func newest(_ scope: MapScope, now: Instant) -> Made? {
-        usedAt = now
-        return made[scope]
-    }
-
-    /// Makes the map of `controller` as it is now; nothing when one is being made.
-    func make(_ scope: MapScope, of controller: Controller, _ completion: @escaping () -> Void) {
-        guard making.insert(scope).inserted else { return }
-        jobs.run("map") { () throws(DatabaseError) -> Made in
-            var frames: [Bytes] = []
-            controller.wholeMap(scope) { piece in
-                var writer = ByteWriter()
-                Frame.append(.mapUpdate, to: &writer) { piece.encode(into: &$0) }
-                frames.append(writer.take())
-            }
-            return Made(revision: controller.mapRevision, frames: frames)
-        } _: { [unowned self] result in
-            making.remove(scope)
-            if case .success(let map) = result { made[scope] = map }
-            completion()
-        }
-    }
-
-    func forget() { made = [:] }
+    func forget() { encoded = [:] }
 
     func forgetUnused(now: Instant) {
-        if !made.isEmpty, now - usedAt > Self.keptFor { forget() }
+        if !encoded.isEmpty, now - usedAt > Self.keptFor { forget() }
     }
-}
 
-extension ControllerServer {
-    func watchMap(_ session: ControllerSession, from revision: Revision, _ scope: MapScope) {
-        guard let controller, controller.isActing else {
-            return session.stands(standing)
+    func watch(_ session: ControllerSession, from revision: Revision, _ scope: MapScope) {
+        guard let controller = core.controller, controller.isActing else {
+            return session.sendRole(of: core)
         }
         session.mapScope = scope
         if let steps = controller.mapSteps(since: revision) {
@@ -76,19 +60,40 @@ extension ControllerServer {
         }
     }
 
-    /// To all who wait for it, now or when it is made.
+    /// Sends the map to all sessions that wait for it, now or once it is encoded.
     private func sendWholeMap(_ scope: MapScope) {
         let waiting = sessions.values.filter { $0.waitsForMap && $0.mapScope == scope }
-        guard let controller, controller.isActing, !waiting.isEmpty else { return }
-        guard let map = maps.newest(scope, now: loop.now),
+        guard let controller = core.controller, controller.isActing, !waiting.isEmpty else {
+            return
+        }
+        usedAt = core.loop.now
+        guard let map = encoded[scope],
             let steps = controller.mapSteps(since: map.revision)
         else {
-            return maps.make(scope, of: controller) { [unowned self] in sendWholeMap(scope) }
+            return encode(scope, of: controller)
         }
         for session in waiting {
             session.waitsForMap = false
             for frame in map.frames { session.connection.sendFrames(frame) }
             send(steps, to: session)
+        }
+    }
+
+    /// Does nothing while a map of this scope is being encoded.
+    private func encode(_ scope: MapScope, of controller: Controller) {
+        guard encoding.insert(scope).inserted else { return }
+        jobs.run("map") { () throws(DatabaseError) -> EncodedMap in
+            var frames: [Bytes] = []
+            controller.wholeMap(scope) { piece in
+                var writer = ByteWriter()
+                Frame.append(.mapUpdate, to: &writer) { piece.encode(into: &$0) }
+                frames.append(writer.take())
+            }
+            return EncodedMap(revision: controller.mapRevision, frames: frames)
+        } _: { [unowned self] result in
+            encoding.remove(scope)
+            if case .success(let map) = result { encoded[scope] = map }
+            sendWholeMap(scope)
         }
     }
 
@@ -100,9 +105,7 @@ extension ControllerServer {
         }
         session.followsMap = true
         session.wholeMapBytes = session.connection.pendingBytes
-        for (request, origin, token) in session.takeHeld() {
-            tableRequest(request, for: origin, token: token, of: session)
-        }
+        didCatchUp(session)
     }
 
     func publish(_ update: MapUpdate) {

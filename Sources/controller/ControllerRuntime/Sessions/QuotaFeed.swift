@@ -1,27 +1,54 @@
-// Sends routers their shares of the quotas.
-
 import ControllerCore
 import EventLoop
 import KVBase
+import Metrics
 import RPC
 import ShardCore
 import WireProtocol
 
-/// Lasts for one term of acting. A cluster without quotas exchanges no frames about them.
-struct QuotaFeed {
+/// Sends routers their shares of the quotas. A cluster without quotas exchanges no frames about them.
+final class QuotaFeed {
     /// A router with more unsent bytes is skipped until it catches up.
     private static let pendingBytesMax = 1 << 20
 
-    var allocator = QuotaAllocator()
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private(set) var allocator = QuotaAllocator()
     private var sent: [ConnectionID: [QuotaShare]] = [:]
 
-    mutating func remove(_ router: ConnectionID) {
+    init(core: CoreDriver, sessions: SessionTable) {
+        self.core = core
+        self.sessions = sessions
+    }
+
+    func standDown() { (allocator, sent) = (QuotaAllocator(), [:]) }
+
+    func remove(_ router: ConnectionID) {
         allocator.remove(router)
         sent[router] = nil
     }
 
+    func observe(_ usage: [QuotaUsage], from router: ConnectionID) {
+        allocator.observe(usage, from: router, now: core.loop.now)
+    }
+
+    func sendShares() {
+        guard core.controller?.isActing == true, let quotas = core.controller?.quotas.stored else {
+            return
+        }
+        let routers = sessions.values.filter { session in
+            guard let peer = session.connection.peer else { return false }
+            return peer.role == .router && peer.levels.highest >= FormatVersion.quotas.rawValue
+        }
+        for (router, shares) in updates(of: quotas, for: routers, now: core.loop.now) {
+            router.connection.send(.quotaShares) { writer in
+                for share in shares { share.encode(into: &writer) }
+            }
+        }
+    }
+
     /// The shares that have changed. The caller must send them.
-    fileprivate mutating func updates(
+    private func updates(
         of quotas: [Quota], for routers: [ControllerSession], now: Instant
     ) -> [(ControllerSession, [QuotaShare])] {
         let shares = allocator.divide(quotas, among: routers.map(\.id), now: now)
@@ -33,24 +60,5 @@ struct QuotaFeed {
         }
         for (router, shares) in updates { sent[router.id] = shares }
         return updates
-    }
-}
-
-extension ControllerServer {
-    func sendQuotaShares() {
-        guard controller?.isActing == true, let quotas = controller?.quotas.stored else { return }
-        let routers = sessions.values.filter { session in
-            guard let peer = session.connection.peer else { return false }
-            return peer.role == .router && peer.levels.highest >= FormatVersion.quotas.rawValue
-        }
-        for (router, shares) in quotaFeed.updates(of: quotas, for: routers, now: loop.now) {
-            router.connection.send(.quotaShares) { writer in
-                for share in shares { share.encode(into: &writer) }
-            }
-        }
-    }
-
-    func observe(_ usage: [QuotaUsage], from router: ConnectionID) {
-        quotaFeed.allocator.observe(usage, from: router, now: loop.now)
     }
 }

@@ -1,37 +1,24 @@
-// Format versions: daemon support, the marker on this controller's metadata, and the `upgrade.*`
-// calls.
-
 import AdminAPI
-import BuildInfo
 import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase
-import MetadataCore
 import Metrics
 import RPC
-import ShardCore
 import WireProtocol
 
-/// What the active controller knows of daemon versions beyond the stored metadata.
+/// The routers whose versions an upgrade must consider, including those that disconnected recently.
 struct DaemonVersions {
-    /// Routers by name and address, as they said hello last, and when they were last connected.
-    var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
-    /// By the name of a controller: the closing for which its copy of the metadata is marked.
-    var marked: [String: UInt64] = [:]
-    /// Controllers whose answer about that is still to come.
-    var asked: Set<String> = []
-    /// How far a new cluster has come in this controller's copy, and since when.
-    var founding = (rise: FormatUpgrade(), since: Instant.origin)
+    /// The latest hello of each router and when it was last connected, by name and address.
+    private(set) var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
 
-    /// A router that is connected returns with the next `note`.
+    /// A router that is connected returns with the next `record`.
     mutating func forget(router name: String) {
         routers = routers.filter { $0.value.hello.name != name }
     }
 
-    /// `connected` routers are there now; the others are remembered for `wait`, or until one of their name is
-    /// there: it took the place of one that was at another address.
-    mutating func note(_ connected: [Hello], keeping wait: Nanoseconds, now: Instant) {
+    /// A router that is not connected is remembered for `wait`, or until one of its name connects from another address.
+    mutating func record(_ connected: [Hello], keeping wait: Nanoseconds, now: Instant) {
         routers = routers.filter { _, router in
             now - router.seenAt <= wait && !connected.contains { $0.name == router.hello.name }
         }
@@ -41,85 +28,118 @@ struct DaemonVersions {
     }
 }
 
-extension ControllerServer {
+/// Drives format upgrades: it reports the versions of controllers and routers to the core, marks this controller's copy
+/// of the metadata, and disconnects daemons that are too old.
+final class UpgradeCoordinator {
     private static let markTimeout = Nanoseconds.milliseconds(500)
+    /// A step of the bootstrap that takes longer is left to the periodic `check`.
+    private static let fastPollTime = Nanoseconds.milliseconds(500)
 
-    /// As this controller's copy of the metadata has it.
-    var rise: FormatUpgrade {
-        guard let state = home.state else { return FormatUpgrade() }
-        return (try? FormatUpgrade { state.get($0)?.value }) ?? FormatUpgrade(level: .highest)
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let peers: ControllerPeers
+    private let defaultWait: Nanoseconds
+    private let versionGauge: Gauge
+    private let offerSecurity: () -> Void
+    private var versions = DaemonVersions()
+    /// The finalization for which each controller's copy of the metadata is marked, by controller name.
+    private var marked: [String: UInt64] = [:]
+    /// The controllers that have not yet responded with their marker.
+    private var asked: Set<String> = []
+    /// The step of a new cluster's bootstrap in this controller's copy, and when it began.
+    private var bootstrap = (upgrade: FormatUpgrade(), since: Instant.origin)
+
+    init(
+        core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, defaultWait: Nanoseconds,
+        versionGauge: Gauge, offerSecurity: @escaping () -> Void
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.peers = peers
+        self.defaultWait = defaultWait
+        self.versionGauge = versionGauge
+        self.offerSecurity = offerSecurity
     }
+
+    /// The routers that the metadata may lack. Below format version 6 it stores none, so remembered ones count too.
+    var unstoredRouters: [Hello] {
+        core.backend.formatUpgrade.level >= .routerMembers
+            ? sessions.routers : versions.routers.values.map(\.hello)
+    }
+
+    func forget(router name: String) { versions.forget(router: name) }
 
     /// Must be called at least twice a second.
-    func checkFormatVersions() {
-        let rise = self.rise
-        metrics.level.set(Int64(rise.level.rawValue))
+    func check() {
+        let upgrade = core.backend.formatUpgrade
+        versionGauge.set(Int64(upgrade.level.rawValue))
         markCopy()
-        for session in sessions.values { session.connection.closeIfOlder(than: rise.admitted) }
-        let now = loop.now
-        levels.note(
-            routers, keeping: controller?.upgradeWait ?? settings.core.upgradeAfter, now: now)
-        guard isActing else { return }
-        // Before any step: once the founding is over, it would be too late to close the cluster.
-        if rise.isFounding { offerSecurity() }
-        if rise.closing != nil { askForMarks() }
-        step(.daemons(controllerDaemons() + routerDaemons(now)))
+        for session in sessions.values { session.connection.closeIfOlder(than: upgrade.admitted) }
+        let now = core.loop.now
+        versions.record(
+            sessions.routers, keeping: core.controller?.upgradeWait ?? defaultWait, now: now)
+        guard core.isActing else { return }
+        // This precedes the step, because a cluster can be created with authentication only during its bootstrap.
+        if upgrade.isFounding { offerSecurity() }
+        if upgrade.closing != nil { askForMarks() }
+        core.step(.daemons(controllerDaemons() + routerDaemons(now)))
     }
 
-    /// With each tick. Clients of a new cluster wait for its levels, two steps each: so one step follows the other
-    /// as soon as it can. One that is held up is left to the usual looks.
-    func hurryFounding() {
-        let rise = self.rise
+    /// Called with each tick. Clients of a new cluster wait for two steps per format version, so each step follows the
+    /// previous one as soon as it can.
+    func advanceBootstrap() {
+        let upgrade = core.backend.formatUpgrade
         // The first step is not hurried: older daemons that start with this one are to be heard before it.
-        guard !isStopping, rise.isFounding, rise.admitted > .first else { return }
-        if rise != levels.founding.rise { levels.founding = (rise, loop.now) }
-        if loop.now - levels.founding.since < Self.housekeepingInterval { checkFormatVersions() }
+        guard !core.isStopping, upgrade.isFounding, upgrade.admitted > .first else { return }
+        if upgrade != bootstrap.upgrade { bootstrap = (upgrade, core.loop.now) }
+        if core.loop.now - bootstrap.since < Self.fastPollTime { check() }
     }
 
-    /// Every daemon hears of a change at once, and this controller marks its copy of the metadata.
-    func tellLevels() {
+    /// Marks this controller's copy of the metadata, and sends the changed format version to every daemon.
+    func announce() {
         markCopy()
-        for session in sessions.values where session.knowsLevels { session.stands(standing) }
+        for session in sessions.values where session.knowsFormatVersions {
+            session.sendRole(of: core)
+        }
     }
 
     // MARK: Controllers
 
     private func markCopy() {
-        let rise = self.rise
-        quorum?.mark(rise.admitted, for: rise.closing?.number ?? 0)
+        let upgrade = core.backend.formatUpgrade
+        peers.metadataRaft?.mark(upgrade.admitted, for: upgrade.closing?.number ?? 0)
     }
 
-    /// Every controller marks its copy by what it finds there; this one asks the others whether they have, again and
-    /// again: one may come back with an empty disk.
+    /// Every controller marks its own copy. The active one asks repeatedly, because one may return with an empty disk.
     private func askForMarks() {
-        guard quorum != nil else { return }
-        for view in controllerViews() where view.name != settings.core.name {
-            guard levels.asked.insert(view.name).inserted else { continue }
-            ask(
-                view.rpc, API.ShowMetadataBackend(), timeout: Self.markTimeout
+        guard peers.metadataRaft != nil else { return }
+        for view in peers.views() where view.name != core.name {
+            guard asked.insert(view.name).inserted else { continue }
+            peers.send(
+                API.ShowMetadataBackend(), to: view.rpc, timeout: Self.markTimeout
             ) { [weak self] result in
-                self?.levels.asked.remove(view.name)
-                guard case .success(let home) = result else { return }
-                self?.levels.marked[view.name] = home.marked
+                self?.asked.remove(view.name)
+                guard case .success(let response) = result else { return }
+                self?.marked[view.name] = response.marked
             }
         }
     }
 
     private func controllerDaemons() -> [FormatUpgrade.Daemon] {
-        controllerViews().map { view in
-            let isOwn = view.name == settings.core.name
-            let greeting = isOwn ? hello() : word(ofController: view.name)
-            let marked = isOwn ? quorum?.marked : levels.marked[view.name] ?? 0
+        peers.views().map { view in
+            let isOwn = view.name == core.name
+            let greeting = isOwn ? peers.hello() : hello(ofController: view.name)
+            let marker = isOwn ? peers.metadataRaft?.marked : marked[view.name] ?? 0
             return FormatUpgrade.Daemon(
                 kind: .controller, name: view.name, version: greeting?.version ?? "",
                 levels: greeting?.levels, isUp: view.reachable,
                 // In etcd the metadata carry the mark themselves.
-                marked: quorum == nil ? nil : marked)
+                marked: peers.metadataRaft == nil ? nil : marker)
         }
     }
 
-    /// Controllers dial each other, and those that stand by the active one.
-    private func word(ofController name: String) -> Hello? {
+    /// Every standby connects to the active controller, with either backend.
+    private func hello(ofController name: String) -> Hello? {
         sessions.values.filter {
             $0.connection.peer?.role == .controller && $0.connection.peer?.name == name
         }.max { $0.id < $1.id }?.connection.peer
@@ -127,22 +147,12 @@ extension ControllerServer {
 
     // MARK: Routers
 
-    /// Those that were seen just now, and the others.
+    /// A router counts as up if the current `check` has seen it.
     private func routerDaemons(_ now: Instant) -> [FormatUpgrade.Daemon] {
-        levels.routers.sorted { $0.key < $1.key }.map { _, router in
+        versions.routers.sorted { $0.key < $1.key }.map { _, router in
             FormatUpgrade.Daemon(
                 kind: .router, name: router.hello.name, version: router.hello.version,
                 levels: router.hello.levels, isUp: router.seenAt == now, marked: nil)
         }
-    }
-
-    // MARK: Verbs
-
-    func showUpgrade(_ call: APICall<API.UpgradeStatus>) throws(DatabaseError) {
-        call.succeed(try views().upgrade(acting: settings.core.name))
-    }
-
-    func finishUpgrade(_ call: APICall<API.FinishUpgrade>) throws(DatabaseError) {
-        submit(.finishUpgrade(without: call.request.without ?? []), call)
     }
 }

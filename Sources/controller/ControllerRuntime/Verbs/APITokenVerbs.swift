@@ -1,24 +1,26 @@
-// The calls of `kvctl api-token`.
-
 import AdminAPI
 import ControllerCore
 import Cryptography
+import EventLoop
 import KVBase
 import SecurityCore
 
 extension AdminVerb {
     static var apiTokens: [AdminVerb] {
         [
-            AdminVerb(API.CreateAPIToken.self, ControllerServer.createAPIToken),
-            AdminVerb(API.ListAPITokens.self, ControllerServer.listAPITokens),
-            AdminVerb(API.RevokeAPIToken.self, ControllerServer.revokeAPIToken),
+            AdminVerb(API.CreateAPIToken.self) { $0.apiTokens.createAPIToken },
+            AdminVerb(API.ListAPITokens.self) { $0.apiTokens.listAPITokens },
+            AdminVerb(API.RevokeAPIToken.self) { $0.apiTokens.revokeAPIToken },
         ]
     }
 }
 
-extension ControllerServer {
+/// Handles the verbs of `kvctl api-token`.
+struct APITokenVerbs {
+    let context: AdminContext
+
     func createAPIToken(_ call: APICall<API.CreateAPIToken>) throws(DatabaseError) {
-        let (request, now) = (call.request, wallClock)
+        let (request, now) = (call.request, EventLoop.wallClockMillis())
         guard let role = OperatorRole(named: request.role) else {
             throw DatabaseError(.invalidRequest, "the role must be viewer, operator or admin")
         }
@@ -32,20 +34,21 @@ extension ControllerServer {
         let token = APIToken(
             name: request.name, role: role, secretHash: hash, createdAt: now,
             expiresAt: request.seconds.map { now + UInt64($0 * 1_000) })
-        submit(.api(.createToken(token)), call)
+        context.submit(.api(.createToken(token)), call)
     }
 
     func listAPITokens(_ call: APICall<API.ListAPITokens>) throws(DatabaseError) {
-        guard let controller else { throw notActing }
+        let controller = try context.controller()
         let tokens = controller.api.tokens.stored.map {
             APITokenView(
                 name: $0.name, role: $0.role.name, createdAt: $0.createdAt,
-                expiresAt: Nullable($0.expiresAt), expired: $0.isExpired(at: wallClock))
+                expiresAt: Nullable($0.expiresAt),
+                expired: $0.isExpired(at: EventLoop.wallClockMillis()))
         }
         call.succeed(APITokensView(tokens: tokens))
     }
 
     func revokeAPIToken(_ call: APICall<API.RevokeAPIToken>) throws(DatabaseError) {
-        submit(.api(.revokeToken(call.request.name)), call)
+        context.submit(.api(.revokeToken(call.request.name)), call)
     }
 }

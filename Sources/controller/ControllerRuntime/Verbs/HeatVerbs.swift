@@ -1,5 +1,3 @@
-// The verbs about the history of load.
-
 import AdminAPI
 import ClusterReports
 import ControllerCore
@@ -7,7 +5,21 @@ import KVBase
 import OperatorClient
 import ShardCore
 
-extension ControllerServer {
+/// Handles the verbs about the load history.
+struct HeatVerbs {
+    let context: AdminContext
+    let heat: HeatStore
+    let pages: DaemonPages
+    private let jobs: ConsoleJobs
+
+    init(context: AdminContext, heat: HeatStore, pages: DaemonPages) {
+        self.context = context
+        self.heat = heat
+        self.pages = pages
+        jobs = ConsoleJobs(
+            context.core.loop, instead: "retry, or choose a measure other than slow requests")
+    }
+
     func showHeat(_ call: APICall<API.Heat>) throws(DatabaseError) {
         var question = try heatQuestion(call)
         if question.by == HeatQuestion.slow { return try showSlowHeat(question, call) }
@@ -22,10 +34,10 @@ extension ControllerServer {
         }
         question.frame.part = .client(client)
         question.notes.append("Only load from \(client). Per-client history covers the last day.")
-        ifKnown(client: client, call) { [unowned self, question] in showLoad(question, call) }
+        ifKnown(client: client, call) { [question] in showLoad(question, call) }
     }
 
-    /// Refuses one that is not in the history: a name that was mistyped is no good news.
+    /// Refuses a client that is not in the history, so that a mistyped name does not look like an idle client.
     private func ifKnown(
         client: String, silence: String? = nil, _ call: APICall<API.Heat>,
         then next: @escaping () throws(DatabaseError) -> Void
@@ -49,7 +61,7 @@ extension ControllerServer {
 
     private func heatQuestion(_ call: APICall<API.Heat>) throws(DatabaseError) -> HeatQuestion {
         let request = call.request
-        let views = try views()
+        let views = try context.views()
         let word = request.by ?? HeatMeasure.requests.rawValue
         guard let measure = word == HeatQuestion.slow ? .requests : HeatMeasure(rawValue: word)
         else {
@@ -66,7 +78,7 @@ extension ControllerServer {
             until: UInt32(clamping: until / 60_000 + 1), measure: measure,
             rows: max(1, min(request.limit ?? 30, 1_000)),
             columns: max(1, min(request.columns ?? 60, 3_000)))
-        // For the length of its name.
+        // This checks the length of the names.
         _ = try views.subject(API.ListEvents(table: request.table, node: request.node))
         if let name = request.node {
             let node =
@@ -82,8 +94,7 @@ extension ControllerServer {
     }
 
     private func showLoad(_ question: HeatQuestion, _ call: APICall<API.Heat>) {
-        heat.map(question.frame) { [weak self] result in
-            guard let self else { return }
+        heat.map(question.frame) { result in
             do throws(DatabaseError) {
                 try show(try result.get(), question, call)
             } catch {
@@ -95,12 +106,12 @@ extension ControllerServer {
     private func showSlowHeat(_ question: HeatQuestion, _ call: APICall<API.Heat>)
         throws(DatabaseError)
     {
-        guard let controller else { throw notActing }
+        let controller = try context.controller()
         let (tables, shards) = (controller.tables.elements, controller.shards.elements)
-        let (routers, identity) = (routerPlaces, identityForPages)
-        try desk.heat.run("heat-routers") {
+        let (routers, identity) = (pages.routers, pages.identity)
+        try jobs.run("heat-routers") {
             () throws(DatabaseError) -> (HeatMap, HeatQuestion, clients: [String?]) in
-            let (pages, silent) = try Self.read("/debug/slow", of: routers, identity)
+            let (pages, silent) = try DaemonPages.read("/debug/slow", of: routers, identity)
             var question = question
             let requests = Self.slowRequests(pages, tables, &question)
             if let first = silent.first {
@@ -111,15 +122,14 @@ extension ControllerServer {
                 HeatMap(requests, shards: shards, question.frame), question,
                 pages.flatMap(\.slowRequests).map(SlowRequests.client)
             )
-        } _: { [weak self] result in
-            guard let self else { return }
+        } _: { result in
             do throws(DatabaseError) {
                 let (map, question, clients) = try result.get()
                 guard let client = question.client, !clients.contains(client) else {
                     return try show(map, question, call)
                 }
                 ifKnown(client: client, silence: question.silence, call) {
-                    [unowned self] () throws(DatabaseError) in
+                    () throws(DatabaseError) in
                     try show(map, question, call)
                 }
             } catch {
@@ -128,7 +138,7 @@ extension ControllerServer {
         }
     }
 
-    /// Those that are asked for; the question gets the notes about them.
+    /// Returns the requests that match the question, and adds notes about the filters to it.
     private static func slowRequests(
         _ routers: [DaemonPage], _ known: some Sequence<Table>, _ question: inout HeatQuestion
     ) -> [HeatMap.SlowRequest] {
@@ -163,20 +173,15 @@ extension ControllerServer {
     private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: APICall<API.Heat>)
         throws(DatabaseError)
     {
-        let views = try views()
+        let views = try context.views()
         guard !map.knowsTable, let name = question.frame.table else {
             return call.succeed(views.heat(map, question))
         }
-        ifKnown(.table(name), call.context) { call.succeed($0.heat(map, question)) }
+        context.ifKnown(.table(name), call.context) { call.succeed($0.heat(map, question)) }
     }
 
-    /// Of controllers among themselves.
+    /// Controllers call this to replicate the history.
     func copyHeat(_ call: APICall<API.CopyHeat>) throws(DatabaseError) {
-        heat.copy(for: call.request) { result in
-            switch result {
-            case .success(let copy): call.succeed(copy)
-            case .failure(let error): call.fail(error)
-            }
-        }
+        heat.copy(for: call.request) { call.finish($0) }
     }
 }

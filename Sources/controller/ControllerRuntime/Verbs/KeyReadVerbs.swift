@@ -1,5 +1,3 @@
-// `keys.read` and `keys.page`: Redis keys from the data backup, for kvctl.
-
 import AdminAPI
 import BackupCore
 import ControllerCore
@@ -11,17 +9,24 @@ import SecurityCore
 import ShardCore
 import Trust
 
-extension ControllerServer {
+/// Handles `keys.read` and `keys.page`, by which kvctl reads Redis keys from the data backup.
+struct KeyReadVerbs {
+    let context: AdminContext
+    let backups: BackupServices
+    let watermarks: Watermarks
+    let sessions: SessionTable
+    let keyring: Keyring
+
     func openKeyRead(_ call: APICall<API.OpenKeyRead>) throws(DatabaseError) {
-        let keeper = try dataKeeper()
-        guard let controller else { throw notActing }
+        let backup = try backups.requireData()
+        let controller = try context.controller()
         let permissions = try keyPermissions(of: call.caller)
         guard let database = DatabaseID(call.request.database ?? 0) else {
             throw DatabaseError(
                 .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
         }
         let liveTables = controller.tables.elements.filter { $0.state == .active }
-        let (moment, deletion) = try recoveryPoints.recoveryPoint(
+        let (moment, deletion) = try RecoveryPointParser.current.recoveryPoint(
             call.request.at, live: liveTables.first { $0.database == database }?.id)
         let query = ArchivedKeys.Query(
             database: database,
@@ -30,18 +35,20 @@ extension ControllerServer {
             cluster: controller.cluster,
             liveTables: liveTables,
             includesStreamCounters: call.request.streamCounters == true)
-        let begin = try keeper.keyReads.open(
-            query, in: keeper.place.archive(of: controller.cluster), for: call.caller.id
+        let begin = try backup.keyReads.open(
+            query, in: backup.place.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }
         // Makes idle groups upload a watermark beyond the recovery point.
-        requestWatermarks(repeatedly: deletion != nil)
+        watermarks.request(repeatedly: deletion != nil)
         if deletion == nil {
             begin([:])
         } else {
-            awaitCommitPositions(forTable: database.tableName, since: loop.now, begin)
+            watermarks.awaitCommitPositions(
+                forTable: database.tableName, since: context.core.loop.now, begin)
         }
         let point = deletion.map { "before the last \($0.kind.rawValue) up to" } ?? "as of"
-        auditAnswer(nil, call.token, of: call.caller.id, done: "keys \(point) \(moment.utc)")
+        context.audit.finish(
+            nil, call.token, of: call.caller.id, done: "keys \(point) \(moment.utc)")
         call.succeed(
             KeyReadView(
                 moment: deletion == nil ? "\(moment)" : call.request.at,
@@ -49,10 +56,10 @@ extension ControllerServer {
         )
     }
 
-    func takeKeyPage(_ call: APICall<API.NextKeyPage>) throws(DatabaseError) {
+    func nextKeyPage(_ call: APICall<API.NextKeyPage>) throws(DatabaseError) {
         let permissions = try keyPermissions(of: call.caller)
         call.succeed(
-            try dataKeeper().keyReads.takePage(for: call.caller.id) {
+            try backups.requireData().keyReads.takePage(for: call.caller.id) {
                 permissions?.cover(.read, on: $0) ?? true
             })
     }

@@ -1,17 +1,19 @@
-// The verbs about run-time settings and about nodes.
-
+import AdminAPI
 import ClusterReports
 import ControllerCore
 import KVBase
 import ShardCore
 
-extension ControllerServer {
+/// Handles the verbs about nodes and run-time settings.
+struct NodeVerbs {
+    let context: AdminContext
+
     func listSettings(_ call: APICall<API.ListSettings>) throws(DatabaseError) {
-        call.succeed(try views().settings())
+        call.succeed(try context.views().settings())
     }
 
     func changeSetting(_ call: APICall<API.SetSetting>) throws(DatabaseError) {
-        submit(
+        context.submit(
             .configure(
                 name: call.request.name,
                 value: call.request.value), call)
@@ -23,15 +25,15 @@ extension ControllerServer {
             throw DatabaseError(
                 .invalidRequest, "weight must be a number from 0 to \(NodeStatus.weightMax)")
         }
-        submit(.setWeight(node: node, weight: weight), call)
+        context.submit(.setWeight(node: node, weight: weight), call)
     }
 
     func makeSpare(_ call: APICall<API.MakeSpare>) throws(DatabaseError) {
-        submit(.setSpare(node: call.request.node, true), call)
+        context.submit(.setSpare(node: call.request.node, true), call)
     }
 
     func endSpare(_ call: APICall<API.EndSpare>) throws(DatabaseError) {
-        submit(.setSpare(node: call.request.node, false), call)
+        context.submit(.setSpare(node: call.request.node, false), call)
     }
 
     func beginMaintenance(_ call: APICall<API.BeginMaintenance>) throws(DatabaseError) {
@@ -40,18 +42,31 @@ extension ControllerServer {
         guard seconds > 0, seconds < 1e9 else {
             throw DatabaseError(.invalidRequest, "seconds must be above 0 and below 1e9")
         }
-        submit(.maintenance(node: node, for: Nanoseconds(UInt64(seconds * 1e9))), call)
+        context.submit(.maintenance(node: node, for: Nanoseconds(UInt64(seconds * 1e9))), call)
     }
 
     func endMaintenance(_ call: APICall<API.EndMaintenance>) throws(DatabaseError) {
-        submit(.endMaintenance(node: call.request.node), call)
+        context.submit(.endMaintenance(node: call.request.node), call)
     }
 
     func endProbation(_ call: APICall<API.EndProbation>) throws(DatabaseError) {
-        submit(.endProbation(node: call.request.node), call)
+        context.submit(.endProbation(node: call.request.node), call)
     }
 
     func removeNode(_ call: APICall<API.RemoveNode>) throws(DatabaseError) {
-        submit(.removeNode(call.request.node), call)
+        context.submit(.removeNode(call.request.node), call)
+    }
+
+    func checkDecommission(_ call: APICall<API.CheckDecommission>) throws(DatabaseError) {
+        let views = try context.views()
+        let plan = try DecommissionPlan(call.request.nodes, in: views.controller, now: views.now)
+        let moves = plan.moves.map {
+            DecommissionView.Move(
+                group: $0.group.rawValue, from: views.nodeName($0.old.node),
+                to: views.nodeName($0.node), bytes: $0.bytes)
+        }
+        call.succeed(
+            DecommissionView(
+                nodes: plan.nodes.map(views.nodeName), moves: moves, warning: plan.warning))
     }
 }

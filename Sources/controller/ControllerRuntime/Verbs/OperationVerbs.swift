@@ -1,11 +1,12 @@
-// The verbs about operations and decisions.
-
+import AdminAPI
 import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase
 import RPC
+import SecurityCore
 import ShardCore
+import Trust
 
 /// The part of a `PlanDocument` that applying it needs.
 private struct SavedPlan: Decodable {
@@ -15,12 +16,17 @@ private struct SavedPlan: Decodable {
     var basis: PlanBasis
 }
 
-extension ControllerServer {
+/// Handles the verbs that plan, start and control operations.
+struct OperationVerbs {
+    let context: AdminContext
+    let splitChecks: SplitChecks
+    let keyring: Keyring
+
     /// Starts an operation of a verb that has plans, or shows its plan.
     func startPlanned(_ call: APICall<some PlacementRequest>) throws(DatabaseError) {
-        let views = try views()
-        let operation = try call.request.operation(in: self)
-        guard call.isDry else { return submit(operation, call) }
+        let views = try context.views()
+        let operation = try call.request.operation(in: views)
+        guard call.isDry else { return context.submit(operation, call) }
         try finishDryRun(of: operation, with: try views.plan(operation), call)
     }
 
@@ -28,7 +34,7 @@ extension ControllerServer {
     private func finishDryRun<Request: PlannableRequest>(
         of request: OperationRequest, with plan: PlanDocument, _ call: APICall<Request>
     ) throws(DatabaseError) where Request.Plan == PlanDocument {
-        let views = try views()
+        let views = try context.views()
         try OperationRehearsal.run(request, on: views.controller, now: views.now)
         // Only an undivided `_keys` can have pages that a split would separate from their keys.
         guard plan.verb == API.Split.endpoint.verb, let shard = plan.basis.shards.first,
@@ -51,52 +57,52 @@ extension ControllerServer {
     }
 
     func endDrain(_ call: APICall<API.EndDrain>) throws(DatabaseError) {
-        submit(.endDrain(node: call.request.node), call)
+        context.submit(.endDrain(node: call.request.node), call)
     }
 
     func releaseStranded(_ call: APICall<API.ReleaseGroup>) throws(DatabaseError) {
-        submit(.release(GroupID(call.request.group)), call)
+        context.submit(.release(GroupID(call.request.group)), call)
     }
 
     func listOperations(_ call: APICall<API.ListOperations>) throws(DatabaseError) {
-        call.succeed(OperationsView(operations: try views().operations()))
+        call.succeed(OperationsView(operations: try context.views().operations()))
     }
 
     func showOperation(_ call: APICall<API.ShowOperation>) throws(DatabaseError) {
         let id = OperationID(call.request.operation)
-        guard let view = try views().operation(id) else {
+        guard let view = try context.views().operation(id) else {
             throw DatabaseError(.refused, "there is no operation \(id); see: kvctl ops list")
         }
         call.succeed(StartedView(operation: view))
     }
 
     func cancelOperation(_ call: APICall<API.CancelOperation>) throws(DatabaseError) {
-        submit(.cancel(OperationID(call.request.operation)), call)
+        context.submit(.cancel(OperationID(call.request.operation)), call)
     }
 
     func pauseOperation(_ call: APICall<API.PauseOperation>) throws(DatabaseError) {
-        submit(.pause(OperationID(call.request.operation)), call)
+        context.submit(.pause(OperationID(call.request.operation)), call)
     }
 
     func resumeOperation(_ call: APICall<API.ResumeOperation>) throws(DatabaseError) {
-        submit(.resume(OperationID(call.request.operation)), call)
+        context.submit(.resume(OperationID(call.request.operation)), call)
     }
 
     func reverseOperation(_ call: APICall<API.ReverseOperation>) throws(DatabaseError) {
-        submit(.reverse(OperationID(call.request.operation)), call)
+        context.submit(.reverse(OperationID(call.request.operation)), call)
     }
 
     /// Starts what a rule proposed, or shows what that would do now.
     func applyProposal(_ call: APICall<API.ApplyProposal>) throws(DatabaseError) {
         let id = OperationID(call.request.operation)
-        guard call.isDry else { return submit(.apply(id), call) }
-        let views = try views()
+        guard call.isDry else { return context.submit(.apply(id), call) }
+        let views = try context.views()
         var plan = try views.plan(try views.controller.proposed(id))
         plan.grounds = views.operation(id)?.reason
         try finishDryRun(of: .apply(id), with: plan, call)
     }
 
-    /// Does what a plan says, unless what it rests on has changed.
+    /// Starts the operation of a saved plan, unless the state that it was based on has changed.
     func applyPlan(_ call: APICall<API.ApplyPlan>) throws(DatabaseError) {
         guard let plan: SavedPlan = try? AdminJSON.decode(AdminJSON.encode(call.request.plan))
         else {
@@ -104,13 +110,13 @@ extension ControllerServer {
                 .invalidRequest,
                 "the argument plan is not a plan; create one with --dry-run -o json")
         }
-        let verb = verbs.first { $0.name == plan.verb }
+        let verb = AdminVerb.all.first { $0.name == plan.verb }
         if let verb,
-            let refusal = refusal(of: verb.endpoint, to: call.caller.principal)
+            let refusal = keyring.state.refusal(of: verb.endpoint, to: call.caller.principal)
         {
             throw refusal
         }
-        let views = try views()
+        let views = try context.views()
         guard plan.plan == PlanDocument.version else {
             throw DatabaseError(
                 .refused,
@@ -121,14 +127,14 @@ extension ControllerServer {
         guard let type = verb?.requestType as? any PlacementRequest.Type else {
             throw DatabaseError(.invalidRequest, "\(plan.verb) cannot be applied from a plan")
         }
-        let operation = try type.init(arguments: .object(plan.arguments)).operation(in: self)
+        let operation = try type.init(arguments: .object(plan.arguments)).operation(in: views)
         let current = try views.plan(operation).basis
         // Omitted records count as changed, so editing the plan cannot bypass the check.
         try check(
             current.changes(until: plan.basis).isEmpty
                 ? [] : ["a new plan would involve other shards or groups"])
         try check(plan.basis.choices(otherThanIn: current))
-        submit(operation, call)
+        context.submit(operation, call)
     }
 
     private func check(_ changes: [String]) throws(DatabaseError) {
@@ -137,34 +143,5 @@ extension ControllerServer {
             .refused,
             "the plan is out of date: \(changes.joined(separator: "; ")); make a new one with "
                 + "--dry-run")
-    }
-
-    /// Responds with the operation once it is stored.
-    func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
-    where Request.Response == StartedView {
-        submit(request, call.context)
-    }
-
-    /// For a change that starts no operation. Responds once the change is stored.
-    func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
-    where Request.Response == NothingView {
-        submit(request, call.context)
-    }
-
-    func submit(_ request: OperationRequest, _ call: AdminCall) {
-        step(.operationRequest(operationRequest(from: call.caller, call.token), request))
-    }
-
-    func operationAnswer(
-        _ result: Result<OperationID, DatabaseError>, _ token: UInt32,
-        of caller: any AdminCaller
-    ) {
-        switch result {
-        case .failure(let error): caller.adminFailure(token, error)
-        case .success(let id):
-            guard let controller else { return }
-            let view = views(of: controller).operation(id)
-            caller.adminSuccess(token, StartedView(operation: view))
-        }
     }
 }

@@ -1,17 +1,20 @@
-// The verbs of `kvctl quota`.
-
 import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
+import Metrics
 import ShardCore
 
-extension ControllerServer {
+/// Handles the verbs of `kvctl quota`.
+struct QuotaVerbs {
+    let context: AdminContext
+    let feed: QuotaFeed
+
     func listQuotas(_ call: APICall<API.ListQuotas>) throws(DatabaseError) {
-        guard let controller else { throw notActing }
+        let controller = try context.controller()
         let views = controller.quotas.stored.map { quota in
             let (subject, limits) = (quota.subject, quota.limits)
-            let (used, refused) = quotaFeed.allocator.totals(of: subject, now: loop.now)
+            let (used, refused) = feed.allocator.totals(of: subject, now: context.core.loop.now)
             return QuotaView(
                 kind: subject.kind.name, name: subject.name, exists: controller.exists(subject),
                 requestsLimit: Nullable(limits.requests == 0 ? nil : limits.requests),
@@ -24,7 +27,7 @@ extension ControllerServer {
     func setQuota(_ call: APICall<API.SetQuota>) throws(DatabaseError) {
         let requests = try call.request.requests.map(QuotaResource.requests.parseLimit)
         let bytes = try call.request.bytes.map(QuotaResource.bytes.parseLimit)
-        submit(
+        context.submit(
             .quota(
                 .set(
                     try quotaSubject(call.request.kind, call.request.name), requests: requests,
@@ -32,7 +35,8 @@ extension ControllerServer {
     }
 
     func removeQuota(_ call: APICall<API.RemoveQuota>) throws(DatabaseError) {
-        submit(.quota(.remove(try quotaSubject(call.request.kind, call.request.name))), call)
+        context.submit(
+            .quota(.remove(try quotaSubject(call.request.kind, call.request.name))), call)
     }
 
     private func quotaSubject(_ kind: String, _ name: String) throws(DatabaseError) -> QuotaSubject

@@ -1,20 +1,29 @@
-// The call that shows a runbook.
-
 import AdminAPI
 import ClusterReports
 import ControllerCore
 import HealthCore
 import KVBase
 
-extension ControllerServer {
+/// Handles the verb that shows a runbook with the facts of this cluster.
+struct RunbookVerbs {
+    let context: AdminContext
+    let health: HealthReporter
+    private let jobs: ConsoleJobs
+
+    init(context: AdminContext, health: HealthReporter) {
+        self.context = context
+        self.health = health
+        jobs = ConsoleJobs(context.core.loop, instead: "the runbooks are served at /runbooks/")
+    }
+
     func showRunbook(_ call: APICall<API.ShowRunbook>) throws(DatabaseError) {
         let request = call.request
-        let subject = try views().subject(request)
-        try desk.runbooks.run("runbook") { () throws(DatabaseError) -> Runbook in
+        let subject = try context.views().subject(request)
+        try jobs.run("runbook") { () throws(DatabaseError) -> Runbook in
             try RunbookPages.runbook(request.name)
-        } _: { [weak self] result in
+        } _: { result in
             switch result {
-            case .success(let runbook): self?.show(runbook, about: subject, call)
+            case .success(let runbook): show(runbook, about: subject, call)
             case .failure(let error): call.fail(error)
             }
         }
@@ -23,8 +32,8 @@ extension ControllerServer {
     private func show(
         _ runbook: Runbook, about subject: EventSubject?, _ call: APICall<API.ShowRunbook>
     ) {
-        ifKnown(subject, call.context) { [unowned self] views in
-            let found = health.report(self, views)
+        context.ifKnown(subject, call.context) { views in
+            let found = health.report(views)
             let matter = views.matter(
                 of: runbook.code, about: subject, told: call.request.words ?? "",
                 findings: found.findings)

@@ -1,5 +1,3 @@
-// The verbs about connections, certificates and users.
-
 import AdminAPI
 import ClusterReports
 import ControllerCore
@@ -9,16 +7,24 @@ import KVBase
 import SecurityCore
 import Trust
 
-extension ControllerServer {
+/// Handles the verbs about authentication, certificates and users.
+struct SecurityVerbs {
+    let context: AdminContext
+    let keyring: Keyring
+    let monitor: SecurityMonitor
+    let rootSecret: RootSecretExchange
+
     func showSecurity(_ call: APICall<API.SecurityStatus>) throws(DatabaseError) {
         call.succeed(try securityView())
     }
 
     private func securityView() throws(DatabaseError) -> SecurityView {
-        var view = try views().security(strangers: strangers(), describe: AuthorityView.init)
+        var view = try context.views().security(
+            strangers: monitor.unauthenticatedPeers(), describe: AuthorityView.init)
         view.authorities = operatorsAuthorities ?? view.authorities
-        if signer != nil, view.authorities.count == 1 {
-            view.nextAuthority = AuthorityView(try authority(.coming, acting().security))
+        if rootSecret.signer != nil, view.authorities.count == 1 {
+            view.nextAuthority = AuthorityView(
+                try authority(.coming, context.controller().security))
         }
         return view
     }
@@ -27,14 +33,8 @@ extension ControllerServer {
         keyring.credentials.operatorsAuthorities?.map(AuthorityView.init)
     }
 
-    private func strangers() -> [StrangerView] {
-        look.unproven.map {
-            StrangerView(name: $0.key.name, host: $0.key.host, lastSeen: $0.value)
-        }.sorted { ($0.name, $0.host) < ($1.name, $1.host) }
-    }
-
     func acceptCertificates(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
-        let controller = try acting()
+        let controller = try context.controller()
         // Checked before a CA root secret is generated.
         guard controller.level >= .authentication || controller.rise.isFounding else {
             throw DatabaseError(
@@ -50,7 +50,7 @@ extension ControllerServer {
     func requireAuthentication(_ call: APICall<API.RequireAuthentication>) throws(DatabaseError) {
         let names = call.request.without ?? []
         guard call.isDry else { return submit(.require(without: names), call) }
-        let controller = try acting()
+        let controller = try context.controller()
         try controller.security.validateRequire(controller.securityMembers, without: names)
         call.succeed(plan: try securityView())
     }
@@ -59,32 +59,27 @@ extension ControllerServer {
         submit(.open, call)
     }
 
-    private func acting() throws(DatabaseError) -> Controller {
-        guard let controller else { throw notActing }
-        return controller
-    }
-
     private func authority(
         _ phase: CertificateAuthority.Phase, _ security: Security
     ) throws(DatabaseError) -> CertificateAuthority {
         let number = security.nextAuthority
         guard let signer = keyring.seal.flatMap({ RootSecret.newest($0, number: number) }) else {
-            throw hasNoSeal
+            throw missingRootSecret
         }
         return CertificateAuthority(number: number, phase, certificate: signer.certificate.der)
     }
 
-    private var hasNoSeal: DatabaseError {
+    private var missingRootSecret: DatabaseError {
         DatabaseError(
             .refused,
-            "\(settings.core.name) lacks the CA root secret: start a controller that has it "
+            "\(context.core.name) lacks the CA root secret: start a controller that has it "
                 + "or, if it is lost, run kvctl certs rotate --new-root-secret")
     }
 
     // MARK: Certificates
 
     func listCertificates(_ call: APICall<API.ListCertificates>) throws(DatabaseError) {
-        var view = try views().certificates(describe: AuthorityView.init)
+        var view = try context.views().certificates(describe: AuthorityView.init)
         view.authorities = operatorsAuthorities ?? view.authorities
         call.succeed(view)
     }
@@ -108,7 +103,7 @@ extension ControllerServer {
         guard hash.count == SHA256.byteCount else {
             throw DatabaseError(.invalidRequest, "secret must be the SHA-256 of the token's secret")
         }
-        let controller = try acting()
+        let controller = try context.controller()
         guard
             controller.level < .authentication || controller.security.state.number > 0
                 || controller.securityInForce.mode == .open
@@ -117,7 +112,7 @@ extension ControllerServer {
                 .unavailable, "the cluster is still initializing its CA: try again in a few seconds"
             )
         }
-        let now = EventLoop.wallClockNanoseconds() / 1_000_000
+        let now = EventLoop.wallClockMillis()
         submit(
             .issue(
                 JoinGrant(
@@ -138,15 +133,16 @@ extension ControllerServer {
     }
 
     func rotateCA(_ call: APICall<API.RotateCA>) throws(DatabaseError) {
-        let security = try acting().security
+        let security = try context.controller().security
         // A controller that had their root secret would have shared it by now.
-        let lost = Set(security.state.authorities.map(\.number).filter { signers[$0] == nil })
+        let lost = Set(
+            security.state.authorities.map(\.number).filter { rootSecret.signers[$0] == nil })
         // Checked before a new secret is generated.
         if let objection = security.objectionToExchange(lost: lost) { throw objection }
         if call.request.to == "new-seal" {
             try keyring.store(seal: (keyring.seal ?? []) + RootSecret.generate())
-        } else if signer == nil {
-            throw hasNoSeal
+        } else if rootSecret.signer == nil {
+            throw missingRootSecret
         }
         submit(.exchange(try authority(.coming, security), lost: lost), call)
     }
@@ -167,10 +163,24 @@ extension ControllerServer {
         return kind
     }
 
+    func restoreRevocations(_ call: APICall<API.RestoreRevocations>) throws(DatabaseError) {
+        let revocations = try call.request.revocations.map { (entry) throws(DatabaseError) in
+            guard let kind = Identity.Kind(rawValue: entry.kind), Identity.isValidName(entry.name),
+                entry.through < CertificateSerial.issuedAt(.max)
+            else {
+                throw DatabaseError(
+                    .invalidRequest, "invalid revocation of \(entry.kind) '\(entry.name)'")
+            }
+            return Revocation(identity: Identity(kind, entry.name), through: entry.through)
+        }
+        context.requests.submit(.inherit(revocations), call.context)
+    }
+
     // MARK: Users
 
     func listUsers(_ call: APICall<API.ListUsers>) throws(DatabaseError) {
-        call.succeed(UsersView(users: try acting().security.state.users.map(UserView.init)))
+        call.succeed(
+            UsersView(users: try context.controller().security.state.users.map(UserView.init)))
     }
 
     func changeUser(_ call: APICall<API.ChangeUser>) throws(DatabaseError) {
@@ -179,7 +189,8 @@ extension ControllerServer {
             isNew: request.isNew ?? false, isEnabled: request.enabled,
             role: try request.role.map { (word) throws(DatabaseError) in try Self.role(word) })
         for pair in request.rules ?? [] {
-            guard pair.count == 2, let rights = pair[1].isEmpty ? [] : TablePermissions(pair[1])
+            guard pair.count == 2,
+                let permissions = pair[1].isEmpty ? [] : TablePermissions(pair[1])
             else {
                 throw DatabaseError(
                     .invalidRequest,
@@ -188,8 +199,9 @@ extension ControllerServer {
             }
             let text = Bytes(pair[0].utf8)
             // A stored rule that exceeds the limit can still be removed.
-            let pattern = rights.isEmpty ? GlobPattern(text) : try GlobPattern(validating: text)
-            change.rules.append(AccessRule(pattern, rights))
+            let pattern =
+                permissions.isEmpty ? GlobPattern(text) : try GlobPattern(validating: text)
+            change.rules.append(AccessRule(pattern, permissions))
         }
         change.password = try password(request)
         submit(.change(user: request.name, change), call)
@@ -238,7 +250,7 @@ extension ControllerServer {
 
     private func submit<Request>(_ request: SecurityRequest, _ call: APICall<Request>)
     where Request.Response == NothingView {
-        step(.securityRequest(operationRequest(from: call.caller, call.token), request))
+        context.requests.submit(request, call.context)
     }
 }
 

@@ -1,5 +1,3 @@
-// The handler of `metrics.series`.
-
 import AdminAPI
 import ControllerCore
 import EventLoop
@@ -9,7 +7,11 @@ import ShardCore
 import TelemetryCore
 import WireProtocol
 
-extension ControllerServer {
+/// Handles `metrics.series`, from which the console draws its graphs.
+struct SeriesVerbs {
+    let context: AdminContext
+    let health: HealthReporter
+
     /// More lines cannot be told apart in one graph.
     private static let linesMax = 8
 
@@ -21,9 +23,9 @@ extension ControllerServer {
         guard request.byDaemon != true || request.node == nil else {
             throw DatabaseError(.invalidRequest, "byDaemon cannot be combined with node")
         }
-        let now = loop.now
-        let wallClock = Timestamp(milliseconds: EventLoop.wallClockNanoseconds() / 1_000_000)
-        let history = telemetry.series(
+        let now = context.core.loop.now
+        let wallClock = Timestamp(milliseconds: EventLoop.wallClockMillis())
+        let history = health.telemetry.series(
             of: try daemon(of: request), since: request.since.map { Timestamp(milliseconds: $0) },
             until: request.until.map { Timestamp(milliseconds: $0) }, now: now,
             wallClock: wallClock)
@@ -38,7 +40,7 @@ extension ControllerServer {
                 ![.errors, .p50, .p999, .diskTotal].contains($0)
             }
             var daemons: [String: [SeriesView.Line]] = [:]
-            for (kind, lines) in telemetry.lines(
+            for (kind, lines) in health.telemetry.lines(
                 beside: history, of: kinds, limit: Self.linesMax, now: now, wallClock: wallClock)
             {
                 daemons["\(kind)"] = lines.map {
@@ -80,10 +82,14 @@ extension ControllerServer {
 
     /// A member that sends no telemetry has empty series, and a former member keeps its history.
     private func hasSeries(_ daemon: DaemonName) -> Bool {
-        if telemetry.latest(of: daemon, now: loop.now) != nil { return true }
+        if health.telemetry.latest(of: daemon, now: context.core.loop.now) != nil { return true }
         return switch daemon.kind {
-        case .node: controller?.nodes.elements.contains { $0.record.name == daemon.name } == true
-        case .router: controller?.routers.all.contains { $0.identity.name == daemon.name } == true
+        case .node:
+            context.core.controller?.nodes.elements.contains { $0.record.name == daemon.name }
+                == true
+        case .router:
+            context.core.controller?.routers.all.contains { $0.identity.name == daemon.name }
+                == true
         }
     }
 }

@@ -25,20 +25,24 @@ final class SplitChecks {
     private static let timeout = Nanoseconds.seconds(3)
     private static let retryDelay = Nanoseconds.milliseconds(50)
 
-    private unowned let server: ControllerServer
+    private let core: CoreDriver
+    private let sessions: SessionTable
     /// By the ID of their command.
     private var pending: [UInt64: Check] = [:]
     /// Counts down, while the IDs of the core's commands count up from 1.
     private var nextID = UInt64.max
 
-    init(_ server: ControllerServer) { self.server = server }
+    init(core: CoreDriver, sessions: SessionTable) {
+        self.core = core
+        self.sessions = sessions
+    }
 
     /// Calls `completion` exactly once.
     func check(_ shard: ShardID, completion: @escaping (Verdict) -> Void) {
         let id = nextID
         nextID -= 1
         pending[id] = Check(shard: shard, completion: completion)
-        server.loop.schedule(after: Self.timeout) { [weak self] in self?.finish(id, .unknown) }
+        core.loop.schedule(after: Self.timeout) { [weak self] in self?.finish(id, .unknown) }
         send(id)
     }
 
@@ -51,10 +55,10 @@ final class SplitChecks {
 
     private func send(_ id: UInt64) {
         guard let check = pending[id] else { return }
-        guard let controller = server.controller, let shard = controller.shards[check.shard],
+        guard let controller = core.controller, let shard = controller.shards[check.shard],
             let group = controller.groups[shard.group], group.hasLeader,
             let node = controller.nodes[group.leader.node],
-            let connection = node.connection.flatMap({ server.sessions[$0]?.connection }),
+            let connection = node.connection.flatMap({ sessions[$0]?.connection }),
             let peer = connection.peer
         else { return retry(id) }
         guard peer.levels.highest >= FormatVersion.shardInspection.rawValue else {
@@ -67,7 +71,7 @@ final class SplitChecks {
     }
 
     private func retry(_ id: UInt64) {
-        server.loop.schedule(after: Self.retryDelay) { [weak self] in self?.send(id) }
+        core.loop.schedule(after: Self.retryDelay) { [weak self] in self?.send(id) }
     }
 
     private func finish(_ id: UInt64, _ verdict: Verdict) {

@@ -1,6 +1,5 @@
-// The verb that hands out the cluster as this controller knows it, so that `kvctl cluster whatif` can try things out elsewhere.
-
 import AdminAPI
+import ClusterReports
 import Compression
 import ControllerCore
 import EventLoop
@@ -10,37 +9,31 @@ import KVBase
 import MetadataCore
 import QuorumCore
 import ShardCore
+import Synchronization
+import SystemdSupport
 
-/// Makes copies of the cluster off the loop, one at a time: who asks meanwhile gets the same.
-final class ClusterCopies {
-    private let jobs: BackgroundJobs
-    private var waiting: [APICall<API.CopyCluster>] = []
+/// Handles the verbs of what-if planning, which simulates a copy of the cluster in kvctl or in a child process.
+final class WhatIfVerbs {
 
-    init(_ loop: EventLoop) { jobs = BackgroundJobs(loop) }
+    private let core: CoreDriver
+    private let peers: ControllerPeers
+    private let log: ComponentLog
+    private let copies: ClusterCopies
+    private let forecasts: ConsoleJobs
+    /// The newest pending forecast of each console page.
+    private var pending: [UInt32: ForecastCancellation] = [:]
 
-    func close() { jobs.close() }
-
-    /// `make` gives the whole answer.
-    func answer(
-        _ call: APICall<API.CopyCluster>,
-        _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes
-    ) {
-        waiting.append(call)
-        guard waiting.count == 1 else { return }
-        jobs.run("whatif", make) { [unowned self] result in
-            let calls = waiting
-            waiting = []
-            for call in calls {
-                switch result {
-                case .success(let json): call.caller.answer(call.token, json)
-                case .failure(let error): call.fail(error)
-                }
-            }
-        }
+    init(core: CoreDriver, peers: ControllerPeers, log: ComponentLog) {
+        self.core = core
+        self.peers = peers
+        self.log = log
+        copies = ClusterCopies(core.loop)
+        forecasts = ConsoleJobs(
+            core.loop, instead: "kvctl cluster whatif runs the simulation locally")
     }
-}
 
-extension ControllerServer {
+    func close() { copies.close() }
+
     func copyCluster(_ call: APICall<API.CopyCluster>) throws(DatabaseError) {
         let (copy, census) = try clusterCopy()
         copies.answer(call) { () throws(DatabaseError) -> Bytes in
@@ -57,16 +50,52 @@ extension ControllerServer {
         }
     }
 
-    /// The copy is to be made off the loop.
-    func clusterCopy() throws(DatabaseError) -> (
+    func forecast(_ call: APICall<API.RunForecast>) throws(DatabaseError) {
+        let asked = call.request
+        try asked.question.check()
+        guard
+            !asked.question.isEmpty || asked.question.seconds != nil || !asked.lose.isEmpty
+                || !asked.fill.isEmpty
+        else {
+            throw DatabaseError(
+                .invalidRequest, "no scenario given: specify a failure or a change to simulate")
+        }
+        let (copy, census) = try clusterCopy()
+        let (order, deadline) = (
+            ForecastOrder(asked, census), core.loop.now + ForecastProcess.patience
+        )
+        let (cancellation, page) = (ForecastCancellation(), call.request.page)
+        // A new request from the same page cancels its previous one.
+        page.flatMap { pending[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
+        try forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
+            try ForecastProcess.answer(order, for: cancellation, until: deadline, about: copy)
+        } _: { [log, weak self] result in
+            if let page, self?.pending[page] === cancellation { self?.pending[page] = nil }
+            switch result {
+            case .success(let json): call.caller.answer(call.token, json)
+            case .failure(let error):
+                // Other errors are faults of the request.
+                if error.code == .unavailable {
+                    log.warning("a forecast failed", [LogField("reason", error.message)])
+                }
+                call.fail(error)
+            }
+        }
+        if let page { pending[page] = cancellation }
+    }
+
+    /// `copy` is slow, and must be called off the loop.
+    private func clusterCopy() throws(DatabaseError) -> (
         copy: @Sendable () throws(DatabaseError) -> ClusterCopy, census: ControllerCensus
     ) {
-        guard let controller, let state = home.state else { throw notActing }
-        let (now, own) = (loop.now, settings.core.name)
-        let members = controllerViews().filter { $0.state != "joining" }
+        guard let controller = core.controller, let state = core.backend.state else {
+            throw core.notActing
+        }
+        let (now, own) = (core.loop.now, core.name)
+        let members = peers.views().filter { $0.state != "joining" }
         let (names, live) = (members.map(\.name), members.filter(\.reachable).map(\.name))
-        // Those who keep the metadata in etcd need no majority of their own.
-        let needed = quorum == nil ? 1 : names.count / 2 + 1
+        // Controllers that keep the metadata in etcd need no majority of their own.
+        let needed = peers.metadataRaft == nil ? 1 : names.count / 2 + 1
         let census = ControllerCensus(
             names: names, acting: own, live: live, needed: needed,
             leaderless: controller.leaderlessGroups)
@@ -77,6 +106,35 @@ extension ControllerServer {
                 return ClusterCopy(of: controller, records, now: now)
             }, census
         )
+    }
+}
+
+/// Makes copies of the cluster off the loop, one at a time. Calls that arrive meanwhile get the same copy.
+private final class ClusterCopies {
+    private let jobs: BackgroundJobs
+    private var waiting: [APICall<API.CopyCluster>] = []
+
+    init(_ loop: EventLoop) { jobs = BackgroundJobs(loop) }
+
+    func close() { jobs.close() }
+
+    /// `make` returns the whole response.
+    func answer(
+        _ call: APICall<API.CopyCluster>,
+        _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes
+    ) {
+        waiting.append(call)
+        guard waiting.count == 1 else { return }
+        jobs.run("whatif", make) { [unowned self] result in
+            let calls = waiting
+            waiting = []
+            for call in calls {
+                switch result {
+                case .success(let json): call.caller.answer(call.token, json)
+                case .failure(let error): call.fail(error)
+                }
+            }
+        }
     }
 }
 

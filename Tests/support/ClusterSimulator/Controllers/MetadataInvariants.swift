@@ -78,10 +78,10 @@ public final class MetadataInvariants {
         _ server: ControllerServer, _ event: ControllerEvent, _ effects: [ControllerEffect]
     ) {
         stepObserver?(event, effects)
-        if case .stored = event, let core = server.controller { checkStoredState(of: core) }
+        if case .stored = event, let core = server.core.controller { checkStoredState(of: core) }
         for case .acting(let term) in effects { didBecomeActive(server, in: term) }
         for case .store(let transaction, _) in effects {
-            guard let core = server.controller, core.isActing else { continue }
+            guard let core = server.core.controller, core.isActing else { continue }
             lastTransaction = (core.term, transaction)
         }
     }
@@ -93,7 +93,7 @@ public final class MetadataInvariants {
         }
         // With etcd, a deposed controller's transaction may still arrive. It must be fenced.
         guard let late = lastTransaction, late.term < term else { return }
-        server.home.metadata?.commit(late.transaction) { [recorder] result in
+        server.core.backend.metadata?.commit(late.transaction) { [recorder] result in
             guard case .success = result else {
                 return recorder.count("controller.fencedTransaction")
             }

@@ -70,14 +70,15 @@ public final class SimulatedController {
 
     /// It is not paused, and holds the metadata group's lease.
     public var isActive: Bool {
-        guard let server, server.quorum?.replica?.isServing == true, !process.isPaused else {
+        guard let server, server.peers.metadataRaft?.replica?.isServing == true, !process.isPaused
+        else {
             return false
         }
-        return process.inspect { server.isActing }
+        return process.inspect { server.core.isActing }
     }
 
     /// Nil on a standby.
-    public var core: Controller? { server?.controller }
+    public var core: Controller? { server?.core.controller }
 
     public var logRecords: [LogRecord] { daemon.logRecords }
 
@@ -99,17 +100,17 @@ public final class SimulatedController {
                 settings: settings, credentials: Credentials(settings.keyring),
                 loop: environment.loop,
                 log: environment.log.component("controller"), metrics: ControllerMetrics(registry),
-                quorumMetrics: MetadataRaftMetrics(registry),
+                raftMetrics: MetadataRaftMetrics(registry),
                 backupMetrics: BackupMetrics(registry),
                 pages: ControllerPages(), registry: registry, reexecute: fail
             ) { fail($0.message) }
             observe(server)
             process.onExit { [self] exit in
                 guard exit == .crashed else { return }
-                (server.quorum?.replicated as? SimulatedLog)?.abandon()
+                (server.peers.metadataRaft?.replicated as? SimulatedLog)?.abandon()
                 logFile.crash()
                 // Only frees memory: the log is abandoned, and the workers are gone.
-                server.home.close()
+                server.core.backend.close()
             }
             try server.start()
             return server
@@ -152,15 +153,17 @@ public final class SimulatedController {
 
     private func observe(_ server: ControllerServer) {
         isWatching = false
-        server.loop.onTurnEnd { [unowned self, unowned server] in
-            if !isWatching, let store = server.quorum?.store { watch(store) }
+        server.core.loop.onTurnEnd { [unowned self, unowned server] in
+            if !isWatching, let store = server.peers.metadataRaft?.store { watch(store) }
         }
-        let onChange = server.home.onChange
-        server.home.onChange = { [unowned self, unowned server] in
-            if let replica = server.quorum?.replica { invariants.check(replica, of: process.name) }
+        let onChange = server.core.backend.onChange
+        server.core.backend.onChange = { [unowned self, unowned server] in
+            if let replica = server.peers.metadataRaft?.replica {
+                invariants.check(replica, of: process.name)
+            }
             onChange()
         }
-        server.stepObserver = { [unowned self, unowned server] event, effects in
+        server.core.stepObserver = { [unowned self, unowned server] event, effects in
             invariants.didStep(server, event, effects)
             for case .decided(let text) in effects { recorder.note("\(process.name): \(text)") }
             if case .stored = event { holdInitialFormat(server) }
@@ -191,14 +194,13 @@ public final class SimulatedController {
 
     /// A new cluster passes each version within milliseconds, too fast for a call over the network.
     private func holdInitialFormat(_ server: ControllerServer) {
-        if server.controller?.isRiseHeld == true { invariants.wasFormatHeld = true }
-        guard let core = server.controller, core.isActing, core.rise.isFounding,
+        if server.core.controller?.isRiseHeld == true { invariants.wasFormatHeld = true }
+        guard let core = server.core.controller, core.isActing, core.rise.isFounding,
             !invariants.wasFormatHeld,
             core.level == options.initialFormat
         else { return }
-        server.loop.schedule(after: .zero) { [unowned server] in
-            let request = server.requesters.add(.callback { _ in })
-            server.step(.operationRequest(request, .configure(name: "upgrade.hold", value: "on")))
+        server.core.loop.schedule(after: .zero) { [unowned server] in
+            server.requests.submit(.configure(name: "upgrade.hold", value: "on")) { _ in }
         }
     }
 }

@@ -1,6 +1,5 @@
-// Performs the effects of a `MetadataMigration` on the active controller.
-
 import AdminAPI
+import ClusterReports
 import ControllerCore
 import Cryptography
 import EtcdMetadata
@@ -12,6 +11,14 @@ import Synchronization
 import SystemdSupport
 import Threads
 
+/// Learns when a migration needs the controller to stop writing, and how the migration ends.
+protocol MigrationRunnerDelegate: AnyObject {
+    func freeze(_ reason: DatabaseError)
+    func didFinish(_ move: MetadataMove)
+    func didFail(_ error: DatabaseError, _ request: MigrationMarker.Request)
+}
+
+/// Performs the effects of a `MetadataMigration` on the active controller.
 final class MigrationRunner {
     private typealias Participant = MetadataMigration.Participant
 
@@ -23,9 +30,14 @@ final class MigrationRunner {
     private static let unreadable = DatabaseError(
         .unavailable, "migration failed: the metadata cannot be read")
 
-    private(set) var core: MetadataMigration
+    private(set) var migration: MetadataMigration
     private let request: MigrationMarker.Request
-    private unowned let server: ControllerServer
+    private let core: CoreDriver
+    private let peers: ControllerPeers
+    private let local: MigrationParticipant
+    private let backup: MetadataBackupManager?
+    private let log: ComponentLog
+    private unowned let delegate: any MigrationRunnerDelegate
     private let jobs: BackgroundJobs
     private let transfer: EtcdTransfer
     private let progress = Progress()
@@ -34,13 +46,20 @@ final class MigrationRunner {
     /// Throws if the etcd settings are invalid.
     init(
         _ target: MetadataMigration.Target, request: MigrationMarker.Request,
-        server: ControllerServer
+        core: CoreDriver, peers: ControllerPeers, participant: MigrationParticipant,
+        backup: MetadataBackupManager?, etcd: EtcdSettings, log: ComponentLog,
+        delegate: any MigrationRunnerDelegate
     ) throws(DatabaseError) {
         self.request = request
-        self.server = server
-        core = MetadataMigration(
-            id: Host.randomSeed(), target: target, cluster: server.home.cluster,
-            own: Participant(name: server.settings.core.name, address: server.ownAddress),
+        self.core = core
+        self.peers = peers
+        local = participant
+        self.backup = backup
+        self.log = log
+        self.delegate = delegate
+        migration = MetadataMigration(
+            id: Host.randomSeed(), target: target, cluster: core.backend.cluster,
+            own: Participant(name: core.name, address: core.address.text),
             caller: request.caller
         ) { (state, move) throws(DatabaseError) in
             try MigrationMarker.transaction(
@@ -48,8 +67,8 @@ final class MigrationRunner {
                 said: "moved to \(move.to) at revision \(move.revision)", at: move.at,
                 hash: SHA256.digest)
         }
-        jobs = BackgroundJobs(server.loop)
-        var settings = try server.settings.etcdAt(target.endpoints, target.prefix).etcd
+        jobs = BackgroundJobs(core.loop)
+        var settings = etcd
         // Long timeouts are harmless, because the event loop does not wait for these calls.
         settings.attemptTimeout = .seconds(5)
         settings.patience = .seconds(15)
@@ -58,9 +77,10 @@ final class MigrationRunner {
 
     var view: MigrationView {
         MigrationView(
-            id: hex(core.id), to: "\(core.target.backend)", phase: core.phase.rawValue,
-            copied: progress.count.load(ordering: .relaxed) + core.recordsPrepared,
-            records: core.records, failure: core.failure?.message)
+            id: hex(migration.id), to: "\(migration.target.backend)",
+            phase: migration.phase.rawValue,
+            copied: progress.count.load(ordering: .relaxed) + migration.recordsPrepared,
+            records: migration.records, failure: migration.failure?.message)
     }
 
     func close() {
@@ -71,25 +91,25 @@ final class MigrationRunner {
     /// Asks every controller whether it can use the target. Changes nothing.
     func check(_ completion: @escaping (Result<Void, DatabaseError>) -> Void) {
         onChecked = completion
-        let peers = server.controllerViews().filter { $0.name != core.own.name }.map {
+        let others = peers.views().filter { $0.name != migration.own.name }.map {
             Participant(name: $0.name, address: $0.rpc, isReachable: $0.reachable)
         }
-        step(.check(peers: peers, backupProblem: server.backupProblem))
+        step(.check(peers: others, backupProblem: backup?.problem))
     }
 
-    func begin() { step(.begin(isActing: server.isActing, leadership: server.home.leadership)) }
+    func begin() { step(.begin(isActing: core.isActing, leadership: core.backend.leadership)) }
 
-    func leadershipChanged() { step(.leadershipChanged(server.home.leadership)) }
+    func leadershipChanged() { step(.leadershipChanged(core.backend.leadership)) }
 
     private func step(_ event: MetadataMigration.Event) {
-        for effect in core.step(event, now: server.loop.now) { perform(effect) }
+        for effect in migration.step(event, now: core.loop.now) { perform(effect) }
     }
 
     private func perform(_ effect: MetadataMigration.Effect) {
         switch effect {
         case .checkTarget(let participant): checkTarget(on: participant)
         case .reportCheck(let result): exchange(&onChecked, with: nil)?(result)
-        case .freeze(let reason): server.freeze(reason)
+        case .freeze(let reason): delegate.freeze(reason)
         case .read(let leases): read(afterRevoking: leases)
         case .copyToEtcd(let state, let move):
             logStart(of: move)
@@ -105,11 +125,11 @@ final class MigrationRunner {
         case .prepare(let participant, let move, let marker): prepare(move, marker, on: participant)
         case .pollBackup(let revision, .zero): pollBackup(before: revision)
         case .pollBackup(let revision, let delay):
-            server.loop.schedule(after: delay) { [weak self] in self?.pollBackup(before: revision) }
+            core.loop.schedule(after: delay) { [weak self] in self?.pollBackup(before: revision) }
         case .commitToEmbedded(let transaction, let move): commitToEmbedded(transaction, move)
         case .commitToEtcd(let records, let move): commitToEtcd(records, move)
-        case .follow(let move): server.moved(move)
-        case .abort(let error): server.notMoved(error, request)
+        case .follow(let move): delegate.didFinish(move)
+        case .abort(let error): delegate.didFail(error, request)
         }
     }
 
@@ -126,36 +146,36 @@ final class MigrationRunner {
     }
 
     private func logStart(of move: MetadataMove) {
-        server.log.notice(
+        log.notice(
             "migrating the metadata",
             [
                 LogField("to", "\(move.to)"), LogField("revision", move.revision),
-                LogField("records", core.records), LogField("move", hex(move.id)),
+                LogField("records", migration.records), LogField("move", hex(move.id)),
             ])
     }
 
     private func checkTarget(on participant: Participant) {
-        let target = core.target
-        guard participant != core.own else {
-            return server.checkTarget(target.backend, target.endpoints, target.prefix) {
+        let target = migration.target
+        guard participant != migration.own else {
+            return local.checkTarget(target.backend, target.endpoints, target.prefix) {
                 [weak self] result in
                 self?.step(.checked(participant, result.map { participant.name }))
             }
         }
         let request = API.CheckMigration(
             to: "\(target.backend)", endpoints: target.endpoints, prefix: target.prefix)
-        server.ask(participant.address, request, timeout: Self.checkTimeout) { [weak self] in
+        peers.send(request, to: participant.address, timeout: Self.checkTimeout) { [weak self] in
             self?.step(.checked(participant, $0.map(\.name)))
         }
     }
 
     private func read(afterRevoking leases: [LeaseID]) {
-        guard let store = server.home.metadata else { return step(.failed(Self.unreadable)) }
+        guard let store = core.backend.metadata else { return step(.failed(Self.unreadable)) }
         for lease in leases { store.revoke(lease) { _ in } }
         // Only a barrier: it completes after everything that was submitted before.
         store.range(prefix: Bytes("controller/".utf8)) { [weak self] result in
             guard let self else { return }
-            guard case .success = result, let state = server.home.state else {
+            guard case .success = result, let state = core.backend.state else {
                 return step(.failed(Self.unreadable))
             }
             step(.read(state, wallClock: EventLoop.wallClockNanoseconds() / 1_000_000))
@@ -175,21 +195,21 @@ final class MigrationRunner {
         let completion: (Result<PreparedView, DatabaseError>) -> Void = { [weak self] result in
             self?.step(.prepared(participant, result.map { ($0.records, $0.digest) }))
         }
-        if participant == core.own {
-            server.prepare(request, completion)
+        if participant == migration.own {
+            local.prepare(request, completion)
         } else {
-            server.ask(participant.address, request, timeout: Self.prepareTimeout, completion)
+            peers.send(request, to: participant.address, timeout: Self.prepareTimeout, completion)
         }
     }
 
     private func pollBackup(before revision: Revision) {
-        step(.backupPolled(obstacle: server.backupObstacle(before: revision)))
+        step(.backupPolled(obstacle: backup?.obstacle(before: revision)))
     }
 
     private func commitToEmbedded(_ transaction: MetadataTransaction, _ move: MetadataMove) {
-        guard let store = server.home.metadata else { return step(.failed(Self.unreadable)) }
+        guard let store = core.backend.metadata else { return step(.failed(Self.unreadable)) }
         store.commit(transaction) { [weak self] result in
-            guard let self, core.failure == nil else { return }
+            guard let self, migration.failure == nil else { return }
             switch result {
             case .success(let revision):
                 precondition(
@@ -203,7 +223,7 @@ final class MigrationRunner {
     }
 
     private func commitToEtcd(_ records: [MetadataRecord], _ move: MetadataMove) {
-        guard let election = (server.home as? EtcdNode)?.election, election != 0 else {
+        guard let election = (core.backend as? EtcdNode)?.election, election != 0 else {
             let reason = "this controller is no longer the elected leader"
             return step(.failed(DatabaseError(.unavailable, reason)))
         }

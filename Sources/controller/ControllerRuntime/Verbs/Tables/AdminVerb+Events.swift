@@ -5,10 +5,10 @@ import AdminAPI
 extension AdminVerb {
     static var events: [AdminVerb] {
         [
-            AdminVerb(API.ListDecisions.self, ControllerServer.listDecisions),
-            AdminVerb(API.ListEvents.self, ControllerServer.listEvents),
-            AdminVerb(API.CompareState.self, ControllerServer.compareState),
-            AdminVerb(API.MetricSeries.self, ControllerServer.showSeries),
+            AdminVerb(API.ListDecisions.self) { $0.events.listDecisions },
+            AdminVerb(API.ListEvents.self) { $0.events.listEvents },
+            AdminVerb(API.CompareState.self) { $0.events.compareState },
+            AdminVerb(API.MetricSeries.self) { $0.series.showSeries },
         ]
     }
 }

@@ -1,0 +1,65 @@
+import AdminAPI
+import ClusterReports
+import ControllerCore
+import KVBase
+import ShardCore
+
+/// What most verb handlers need: they read the cluster's state, and submit requests to the core.
+struct AdminContext {
+    let core: CoreDriver
+    let source: ViewSource
+    let requests: PendingRequests
+    let audit: AuditLog
+
+    /// Throws on a standby.
+    func controller() throws(DatabaseError) -> Controller { try core.requireController() }
+
+    /// Throws on a standby.
+    func views() throws(DatabaseError) -> ClusterViews { try source.views() }
+
+    /// Responds with the operation once it is stored.
+    func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
+    where Request.Response == StartedView {
+        requests.submit(request, call.context)
+    }
+
+    /// For a change that starts no operation. Responds once the change is stored.
+    func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
+    where Request.Response == NothingView {
+        requests.submit(request, call.context)
+    }
+
+    /// Refuses a subject that never existed. The store may be unavailable, so the audit log is read only as a last resort.
+    func ifKnown(
+        _ subject: EventSubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
+    ) {
+        if let views = try? views(), (try? views.checkKnown(subject, [])) != nil {
+            return body(views)
+        }
+        withCommands(call) { (views, commands) throws(DatabaseError) in
+            try views.checkKnown(subject, commands)
+            body(views)
+        }
+    }
+
+    /// Calls `body` with the audited commands, and fails the call if it throws.
+    func withCommands(
+        _ call: AdminCall,
+        _ body: @escaping (ClusterViews, [AuditedCommandView]) throws(DatabaseError) -> Void
+    ) {
+        audit.commands(call) { commands in
+            do throws(DatabaseError) { try body(try views(), commands) } catch { call.fail(error) }
+        }
+    }
+}
+
+extension ClusterViews {
+    /// Prefers a table that is not being dropped.
+    func findTable(_ name: String) throws(DatabaseError) -> Table {
+        let named = controller.tables.elements.filter { $0.name == name }
+        guard let table = named.first(where: { $0.state != .dropping }) ?? named.first else {
+            throw DatabaseError(.tableNotFound, "there is no table named \(name)")
+        }
+        return table
+    }
+}

@@ -1,0 +1,33 @@
+import EventLoop
+import KVBase
+
+/// A bounded queue of work for browsers, which runs serially off the loop. It is never closed, so that a daemon that
+/// hangs cannot delay a shutdown. Each family of verbs has its own, so that such a daemon delays only that family.
+final class ConsoleJobs {
+    private static let waitingMax = 8
+
+    private let jobs: BackgroundJobs
+    /// The advice in the error of a full queue.
+    private let instead: String
+    private var waiting = 0
+
+    init(_ loop: EventLoop, instead: String) {
+        jobs = BackgroundJobs(loop)
+        self.instead = instead
+    }
+
+    func run<Value: Sendable>(
+        _ name: String, _ body: @escaping @Sendable () throws(DatabaseError) -> Value,
+        _ completion: @escaping (Result<Value, DatabaseError>) -> Void
+    ) throws(DatabaseError) {
+        guard waiting < Self.waitingMax else {
+            throw DatabaseError(
+                .overloaded, "\(waiting) requests are already queued; \(instead)")
+        }
+        waiting += 1
+        jobs.run(name, body) { [unowned self] in
+            waiting -= 1
+            completion($0)
+        }
+    }
+}

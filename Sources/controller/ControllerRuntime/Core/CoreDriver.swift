@@ -1,0 +1,108 @@
+import ControllerCore
+import EventLoop
+import KVBase
+import WireProtocol
+
+/// Feeds events to the deterministic `Controller` and hands its effects to `perform`, in order. It also tells the other
+/// parts of the daemon whether this controller is the active one.
+final class CoreDriver {
+    let name: String
+    let loop: EventLoop
+    let backend: any MetadataBackend
+    let address: AdvertisedAddress
+    /// Carries out one effect. It may call `step` again.
+    var perform: (ControllerEffect) -> Void = { _ in }
+    /// Sees each step before its effects are carried out, so that the simulator can check invariants.
+    var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
+
+    /// Nil on a standby. `Election` installs and removes it.
+    private(set) var controller: Controller?
+    private(set) var isStopping = false
+    /// The current effect comes from a core that has resigned, so a request that it fails may have been stored.
+    private(set) var isResigning = false
+    /// Holds the effects of the outermost step and of the steps nested in it, until all are carried out.
+    private var due: [(effect: ControllerEffect, isResigning: Bool)] = []
+
+    init(name: String, loop: EventLoop, backend: any MetadataBackend, address: AdvertisedAddress) {
+        self.name = name
+        self.loop = loop
+        self.backend = backend
+        self.address = address
+    }
+
+    func install(_ controller: Controller?) { self.controller = controller }
+
+    /// Ignores all later events.
+    func stop() { isStopping = true }
+
+    func step(_ event: ControllerEvent) {
+        guard controller != nil, !isStopping else { return }
+        var effects = ControllerEffects()
+        controller?.step(event, now: loop.now, into: &effects)
+        stepObserver?(event, effects.list)
+        let isResigning = controller?.hasResigned ?? false
+        due += effects.list.map { ($0, isResigning) }
+        // A nested step only queues its effects, so that transactions keep their order.
+        guard due.count == effects.list.count else { return }
+        var index = 0
+        while index < due.count {
+            self.isResigning = due[index].isResigning
+            perform(due[index].effect)
+            index += 1
+        }
+        due.removeAll(keepingCapacity: true)
+        self.isResigning = false
+    }
+
+    func sendWallClock() { step(.clock(EventLoop.wallClockMillis())) }
+
+    // MARK: Role
+
+    /// This controller is active, and no other one can be at this instant.
+    var isActing: Bool {
+        guard let controller, controller.isActing, !isStopping else { return false }
+        return backend.isAlone(at: loop.now)
+    }
+
+    /// The role that this controller announces to nodes and routers.
+    var standing: ControllerStanding {
+        if let controller, controller.isActing, !isStopping {
+            return ControllerStanding(
+                isActing: true, acting: name, address: address.text,
+                levels: .init(
+                    term: controller.term, inForce: controller.level,
+                    closing: controller.rise.closing?.number ?? 0))
+        }
+        let leader = backend.leader
+        let isOwn = leader?.name == name
+        return ControllerStanding(
+            isActing: false, acting: isOwn ? "" : leader?.name ?? "",
+            address: isOwn ? "" : leader?.address ?? "")
+    }
+
+    /// The error for a request that needs the active controller.
+    var notActing: DatabaseError {
+        let standing = standing
+
+        if let obstacle = backend.obstacle {
+            return DatabaseError(.notLeader, "\(name) is not active: \(obstacle)")
+        }
+        return DatabaseError(
+            .notLeader,
+            standing.acting.isEmpty
+                ? "\(name) is not active, and knows of no active controller"
+                : "\(name) is not active; the active controller is \(standing.acting) at \(standing.address)"
+        )
+    }
+
+    /// Throws on a standby.
+    func requireController() throws(DatabaseError) -> Controller {
+        guard let controller else { throw notActing }
+        return controller
+    }
+}
+
+extension EventLoop {
+    /// Milliseconds since 1970.
+    static func wallClockMillis() -> UInt64 { wallClockNanoseconds() / 1_000_000 }
+}

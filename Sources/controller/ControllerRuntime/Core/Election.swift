@@ -1,0 +1,196 @@
+import ControllerCore
+import EventLoop
+import KVBase
+import MetadataCore
+import MetadataStore
+import SystemdSupport
+
+/// Makes this controller active while the metadata backend says that it leads, and a standby otherwise. A takeover
+/// revokes the leases of earlier controllers, gets a new one, and builds the core from the metadata.
+final class Election {
+    private static let leaseDuration = Nanoseconds.seconds(3)
+    /// A controller that resigned, but still leads the metadata group, takes over again after this time.
+    private static let retryInterval = Nanoseconds.milliseconds(500)
+
+    /// Asked before a takeover changes anything. True ends the takeover.
+    var hasMetadataMoved: () -> Bool = { false }
+    /// Called in place of a takeover or a stand-down while `isFrozen`.
+    var onChangeWhileFrozen: () -> Void = {}
+    var onStandDown: (_ reason: DatabaseError) -> Void = { _ in }
+    /// The metadata cannot be read.
+    var onFailure: (DatabaseError) -> Void = { _ in }
+
+    /// A metadata migration is under way or done, so this controller stays a standby even if it leads.
+    private(set) var isFrozen = false
+    private(set) var leadsSince = Instant.origin
+
+    private let core: CoreDriver
+    private let settings: ControllerSettings
+    private let log: ComponentLog
+    /// A takeover has its own queue, so that it never waits behind a snapshot.
+    private let jobs: BackgroundJobs
+    private let warmShards: WarmShards
+    /// Increases with each takeover and stand-down, so that the store's responses to an earlier attempt are dropped.
+    private var attempt: UInt64 = 0
+    /// The `MetadataBackend.leadership` in which this controller is active or taking over.
+    private var attemptTerm: UInt64?
+    private var lease: LeaseID = .none
+
+    init(core: CoreDriver, settings: ControllerSettings, log: ComponentLog) {
+        self.core = core
+        self.settings = settings
+        self.log = log
+        jobs = BackgroundJobs(core.loop)
+        warmShards = WarmShards(core.loop)
+    }
+
+    func close() {
+        jobs.close()
+        warmShards.close()
+    }
+
+    // MARK: Taking over
+
+    /// Takes over if this controller has become the leader, and stands down if it no longer is.
+    func leadershipChanged() {
+        guard !core.isStopping else { return }
+        guard !isFrozen else { return onChangeWhileFrozen() }
+        guard let leadership = core.backend.leadership else {
+            if attemptTerm != nil {
+                let reason =
+                    core.backend.obstacle ?? "this controller does not lead the metadata group"
+                standDown(DatabaseError(.notLeader, reason))
+            }
+            return
+        }
+        guard attemptTerm != leadership else { return }
+        if attemptTerm != nil {
+            standDown(
+                DatabaseError(.notLeader, "a new leader election started among the controllers"))
+        }
+        attemptTerm = leadership
+        leadsSince = core.loop.now
+        takeOver()
+    }
+
+    /// The leases of earlier controllers can be revoked at once, because those can no longer store anything.
+    private func takeOver() {
+        guard let store = core.backend.metadata, !core.isStopping else { return }
+        attempt += 1
+        let number = attempt
+        lease = .none
+        store.range(prefix: Bytes("controller/".utf8)) { [unowned self] result in
+            guard number == attempt else { return }
+            guard case .success(let snapshot) = result else { return couldNotRead(result) }
+            // A backend that the metadata has left must not be changed.
+            if hasMetadataMoved() { return }
+            for record in snapshot.records where record.lease != .none {
+                store.revoke(record.lease) { _ in }
+            }
+            store.grantLease(ttl: Self.leaseDuration, now: core.loop.now) { [unowned self] in
+                guard number == attempt else { return }
+                guard case .success(let granted) = $0 else { return couldNotRead($0) }
+                lease = granted
+                read(number)
+            }
+        }
+    }
+
+    /// The takeover is retried shortly, unless the leadership is lost as well.
+    private func couldNotRead<Value>(_ result: Result<Value, MetadataError>) {
+        guard case .failure(let error) = result else { return }
+        resigned(DatabaseError(.unavailable, error.description))
+    }
+
+    /// Builds the core from this controller's copy of the state, off the loop: with a million shards that
+    /// were not decoded before, that takes a second, and a leader that is silent for so long is deposed.
+    private func read(_ number: UInt64) {
+        guard let state = core.backend.state else { return }
+        let candidate = core.backend.clusterCandidate
+        let (settings, lease, now) = (settings, lease, core.loop.now)
+        let standby = warmShards.shards(at: state.revision)
+        jobs.run("take-over") { () throws(DatabaseError) -> Controller in
+            try Controller(
+                settings: settings,
+                snapshot: MetadataSnapshot(
+                    revision: state.revision,
+                    records: standby == nil
+                        ? state.range(prefix: [])
+                        : state.range(without: StandbyShards.prefix)),
+                standby: standby, lease: lease, clusterCandidate: candidate, now: now)
+        } _: { [unowned self] result in
+            guard number == attempt, !core.isStopping else { return }
+            switch result {
+            // No thread could be started, which is transient.
+            case .failure(let error) where error.code == .unavailable: resigned(error)
+            case .failure(let error): onFailure(error)
+            case .success(let read):
+                guard core.backend.state?.revision == state.revision else {
+                    return self.read(number)
+                }
+                core.install(read)
+                core.sendWallClock()
+                core.step(.start)
+            }
+        }
+    }
+
+    /// The core gave up. No other controller can take over while this one leads the metadata group, so it retries.
+    func resigned(_ error: DatabaseError) {
+        guard attemptTerm != nil, !core.isStopping else { return }
+        log.warning("resigns", [LogField("reason", error.message)])
+        core.install(nil)
+        standDown(error)
+        core.loop.schedule(after: Self.retryInterval) { [unowned self] in leadershipChanged() }
+    }
+
+    // MARK: Standing down
+
+    /// The core fails its pending requests before it is removed.
+    func standDown(_ reason: DatabaseError) {
+        core.step(.leaseLost)
+        guard attemptTerm != nil else { return }
+        attempt += 1
+        attemptTerm = nil
+        core.install(nil)
+        onStandDown(reason)
+    }
+
+    func freeze(_ reason: DatabaseError) {
+        isFrozen = true
+        standDown(reason)
+    }
+
+    /// The next `leadershipChanged` may take over again.
+    func unfreeze() { isFrozen = false }
+
+    // MARK: The store
+
+    /// Reports the outcome to the core, unless that core has been removed in the meantime.
+    func commit(_ transaction: MetadataTransaction, _ ticket: StoreTicket) {
+        let number = attempt
+        core.backend.metadata?.commit(transaction) { [unowned self] in
+            guard number == attempt else { return }
+            switch $0 {
+            case .success(let revision): core.step(.stored(ticket, revision))
+            case .failure(.failed(let error)): core.step(.storeFailed(ticket, error))
+            case .failure(let error):
+                core.step(.storeFailed(ticket, DatabaseError(.fenced, error.description)))
+            }
+        }
+    }
+
+    /// Called twice a second. A standby keeps its shards decoded, and the active controller renews its lease.
+    func maintain(_ store: any MetadataStore, _ state: RevisionedState, isOutOfSpace: Bool) {
+        if attemptTerm == nil { warmShards.follow(store, state) }
+        // Pending requests fail now, and new ones are refused with the reason.
+        if isOutOfSpace { core.step(.leaseLost) }
+        if attemptTerm != nil, lease != .none {
+            let number = attempt
+            store.keepAlive(lease, now: core.loop.now) { [unowned self] in
+                guard number == attempt else { return }
+                if case .failure = $0 { core.step(.leaseLost) }
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+import BuildInfo
+import Configuration
+import ControllerCore
+import Daemon
+import DataBackup
+import EventLoop
+import Glibc
+import KVBase
+import MetadataBackup
+import MetadataCore
+import MetadataStore
+import ObjectStore
+import SecurityCore
+import Trust
+import WireProtocol
+
+/// What one controller process needs to know.
+struct ControllerServerSettings: Sendable {
+    /// What a person should look at.
+    var warnings: [String]
+    var dataDirectory: String
+    var redactsKeys = false
+    var exportsNames = true
+    var checksTraffic = true
+    var diskNoticePercent: UInt64?
+    var core: ControllerSettings
+    var quorum: MetadataRaftNode.Settings
+    /// Nil when the metadata is not in etcd.
+    var etcd: EtcdNode.Settings?
+    /// As the settings say, not as the last move does.
+    var configured: MetadataBackendKind
+    var configuredEtcd: (endpoints: [String], prefix: String)
+    /// What this controller keeps about moves, and where the metadata is by it.
+    var files: MoveFiles
+    var place: MetadataStartAction
+    /// What this controller would use of etcd at other endpoints, below another prefix.
+    var etcdAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
+    var rpcAddress: SocketAddress
+    var keyring: KeyringSettings
+    /// Controllers that may admit this one.
+    var joinsAt: [SocketAddress]
+    /// Empty when there is no admin HTTP.
+    var adminAddress: String
+    /// `http` or `https`.
+    var adminScheme: String
+    /// Nil when no backup is asked for.
+    var backup: Backup?
+    /// Likewise of the data.
+    var dataBackup: DataBackupDestination?
+
+    struct Backup: Sendable {
+        var destination: any ObjectStore
+        var keys: ArchiveKeys
+        /// The value of `backup.destination`.
+        var sharedDestination: String?
+        var settings: BackupSettings
+    }
+}
+
+extension ControllerServerSettings {
+    init(_ settings: Settings) throws(DatabaseError) {
+        let directory = try settings.directory("data")
+        let data = directory.value
+        dataDirectory = data
+        redactsKeys = settings.boolean("log.redact-keys")
+        exportsNames = settings.boolean("metrics.names")
+        let knownName = Self.knownName(in: data)
+        let ownName = try settings.ownName(known: knownName)
+        core = ControllerSettings(name: ownName.value)
+        core.version = BuildInfo.version
+        core.groupsInitial = settings.integer("groups.initial")
+        core.replicasDefault = Int(settings.string("replicas.default")) ?? 3
+        core.nodeSuspectAfter = settings.duration("node.suspect.after")
+        core.nodeDownAfter = settings.duration("node.down.after")
+        core.repairs = settings.string("repair") == "auto"
+        core.repairAfter = settings.duration("repair.after")
+        core.illAfter = settings.duration("ill.after")
+        core.allowsHandovers = settings.string("moves.handover") == "auto"
+        core.detectsGrayFailures = settings.string("gray.detection") == "auto"
+        checksTraffic = settings.string("traffic.detection") == "auto"
+        if settings.isSet("disk.notice.percent") {
+            diskNoticePercent = UInt64(settings.integer("disk.notice.percent"))
+        }
+        guard core.nodeSuspectAfter < core.nodeDownAfter else {
+            throw DatabaseError(
+                .invalidRequest, "node.suspect.after must be shorter than node.down.after")
+        }
+        guard let listening = try settings.address("listen.rpc") else {
+            throw DatabaseError(.invalidRequest, "listen.rpc is empty; set it to HOST:PORT")
+        }
+        rpcAddress = listening
+        adminAddress = try settings.adminAddress()
+        adminScheme = settings.boolean("admin.tls") ? "https" : "http"
+        let targets = try BackupTargets(settings, isController: true)
+        if let target = targets.metadata {
+            backup = Backup(
+                destination: try ObjectStoreLocation.open(
+                    targets.isShared
+                        ? try BackupLayout(checking: target.location).metadata : target.location,
+                    credentials: target.credentials, creates: true),
+                keys: try ArchiveKeys(file: target.keyFile),
+                sharedDestination: targets.isShared ? target.location : nil,
+                settings: BackupSettings(settings))
+        }
+        dataBackup = try targets.data.map { (target) throws(DatabaseError) in
+            try DataBackupDestination(
+                targets.isShared
+                    ? try BackupLayout(checking: target.location).data : target.location,
+                credentials: target.credentials, keyFile: target.keyFile,
+                clock: { EventLoop.wallClockNanoseconds() / 1_000_000 })
+        }
+        let peers = try Self.peers(settings)
+        let name = core.name
+        let own = peers.first { $0.name == name }
+        let named = try settings.addresses("controllers")
+        joinsAt =
+            named.isEmpty
+            ? try peers.filter { $0.name != name }.map { (peer) throws(DatabaseError) in
+                try SocketAddress.parse(peer.address)
+            } : named
+        keyring = try KeyringSettings(settings, Identity(.controller, name), data: [data])
+        keyring.addHosts(
+            try settings.address("listen.admin"), try settings.address("announce.admin"))
+        keyring.seal = settings.optionalString("security.seal")
+        keyring.foundsClosed =
+            settings.string("security.mode") == SecurityMode.require.name && knownName == nil
+        // Others may keep their metadata in the same etcd.
+        keyring.foundsAlone = peers.count < 2 && settings.string("metadata") != "etcd"
+        guard peers.isEmpty || own != nil else {
+            throw Self.refusePeers(settings, "does not name this controller, \(name)")
+        }
+        quorum = MetadataRaftNode.Settings(
+            name: name,
+            address: try settings.address("announce.rpc")?.description ?? own?.address
+                ?? listening.description, peers: peers,
+            directory: data + "/quorum", olderDirectory: data + "/metadata")
+        // Where others reach it is also where its pages are.
+        keyring.addHosts(nil, try SocketAddress.parse(quorum.address))
+        let (address, admin) = (quorum.address, adminAddress)
+        configured = settings.string("metadata") == "etcd" ? .etcd : .embedded
+        let prefix = Self.etcdPrefix(settings, data)
+        configuredEtcd = (settings.list("etcd.endpoints"), prefix.value)
+        warnings =
+            [directory.warning, ownName.warning, prefix.warning].compactMap(\.self)
+            + targets.warnings
+        files = MoveFiles(data: data)
+        place = try files.place(
+            configured: configured, prefix: configuredEtcd.prefix, name: name)
+        etcd = try Self.etcd(settings, place, data, address, admin)
+        if etcd != nil { core.recordBytesMax = Limits.etcdRecordBytesMax }
+        etcdAt = { (endpoints, prefix) throws(DatabaseError) in
+            do throws(DatabaseError) {
+                return try Self.etcd(settings, endpoints, prefix, data, address, admin)
+            } catch {
+                // The settings lack a secret, not the caller.
+                throw error.code == .unauthenticated
+                    ? DatabaseError(.invalidRequest, error.message) : error
+            }
+        }
+        if case .embedded = place { quorum.mayFound = false }
+    }
+
+    /// Under which the others know the controller whose directory this is; empty when it does not say, nil
+    /// for a new one.
+    private static func knownName(in data: String) -> String? {
+        if let identity = try? MetadataRaftFiles.identity(in: data + "/quorum") {
+            return identity.name
+        }
+        return access(data + "/etcd", F_OK) == 0 ? "" : nil
+    }
+
+    /// The last move of the metadata that this controller knows of.
+    var move: MetadataMove? {
+        switch place {
+        case .configured: nil
+        case .etcd(let move), .embedded(let move, _): move
+        }
+    }
+
+    var form: MetadataBackendKind { etcd == nil ? .embedded : .etcd }
+
+    /// What to change in the settings, which name a place that the metadata has left; nil when they do not.
+    var staleness: String? { MetadataStartAction.objection(to: configured, after: move) }
+
+    /// Where others reach this controller.
+    var ownAddress: String { quorum.address }
+
+    private static func refusePeers(_ settings: Settings, _ why: String) -> DatabaseError {
+        DatabaseError(.invalidRequest, "\(settings.origin("peers")): peers \(why)")
+    }
+
+    private static func peers(_ settings: Settings) throws(DatabaseError) -> [MetadataRaftNode.Peer]
+    {
+        var peers: [MetadataRaftNode.Peer] = []
+        for text in settings.list("peers") {
+            let parts = text.filter { !$0.isWhitespace }.split(separator: "=").map(String.init)
+            guard parts.count == 2 else {
+                throw refusePeers(
+                    settings, "must be a list of NAME=HOST:PORT separated by commas, not '\(text)'")
+            }
+            let peer = MetadataRaftNode.Peer(
+                name: parts[0], address: try SocketAddress.parse(parts[1]).description)
+            guard !peers.contains(where: { $0.name == peer.name || $0.address == peer.address })
+            else {
+                throw refusePeers(settings, "names \(text) twice")
+            }
+            peers.append(peer)
+        }
+        guard peers.count <= ControllerRoster.membersMax, peers.isEmpty || peers.count % 2 == 1
+        else {
+            throw refusePeers(settings, "must list 1, 3 or 5 controllers, not \(peers.count)")
+        }
+        return peers
+    }
+}
+
+extension BackupSettings {
+    init(_ settings: Settings) {
+        self.init()
+        snapshotEvery = settings.duration("backup.snapshot.every").count / 1_000_000
+        keep = settings.duration("backup.keep").count / 1_000_000
+    }
+}
