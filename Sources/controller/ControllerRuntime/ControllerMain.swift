@@ -143,10 +143,10 @@ public enum ControllerMain {
             if let etcd = own.etcd {
                 try EtcdTransfer.refuseNewer(etcd.etcd)
             } else {
-                try own.files.refuseNewer(in: own.place)
+                try own.files.refuseNewer(in: own.startAction)
             }
             try createDirectory(own.dataDirectory)
-            try own.files.settle(own.place)
+            try own.files.settle(own.startAction)
             if let staleness = own.staleness { log.warning(staleness) }
             let credentials = try Credentials(own.keyring)
             daemon.learn(credentials)

@@ -92,7 +92,7 @@ final class ControllerServer: LoopService {
                 settings: etcd, loop: loop, log: log, metrics: EtcdMetrics(registry))
         } else {
             backend = try MetadataRaftNode(
-                settings: settings.quorum, loop: loop, transport: transport, log: log,
+                settings: settings.metadataRaft, loop: loop, transport: transport, log: log,
                 metrics: raftMetrics, controllerMetrics: metrics, hello: { hello() })
         }
         etcdCertificates = settings.etcd.map {
@@ -324,7 +324,7 @@ final class ControllerServer: LoopService {
         case .levels: upgrades.announce()
         case .security(let state): security.distribute(state)
         case .securityAnswer(let request, let result): requests.respond(to: request, grant: result)
-        case .heat(let count): heat.take(count)
+        case .heat(let count): heat.record(count)
         case .decided(let text):
             // The text may quote a hot key or a shard boundary.
             log.info(
@@ -401,7 +401,7 @@ final class ControllerServer: LoopService {
         metrics.revision.set(Int64(state.revision.rawValue))
         metrics.storeRecords.set(Int64(state.records.count))
         metrics.storeBytes.set(Int64(state.records.memoryBytes))
-        election.maintain(store, state, isOutOfSpace: peers.metadataRaft?.lackOfRoom != nil)
+        election.maintain(store, state, lacksResources: peers.metadataRaft?.resourceShortage != nil)
         siteRestores.expire()
         backups.maintainData(sessions)
         backups.metadata?.updateFormat()

@@ -17,12 +17,12 @@ import Testing
             """
         #expect(inbox.receive(Bytes(notification.utf8)).status == 200)
         #expect(
-            inbox.takeAll() == [
+            inbox.drain() == [
                 Alert(
                     name: "KVDiskLow (disk 0, instance n:1)", summary: "disk 0 is full",
                     isFiring: true,
                     links: EventLinks(primary: [.init("node", "n:1"), .init("disk", "0")]))
             ])
-        #expect(inbox.takeAll().isEmpty)
+        #expect(inbox.drain().isEmpty)
     }
 }

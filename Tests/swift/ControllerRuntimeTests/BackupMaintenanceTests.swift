@@ -113,7 +113,7 @@ private struct Fleet {
     func round(at seconds: UInt64) throws -> DataBackupSummary {
         let clocks = RetentionClocks(
             controller: seconds * Self.second, nodes: [], store: nil, newestObject: 0)
-        return try DataBackupManager.keep(
+        return try DataBackupManager.runRound(
             archive, [], clocks, keep: 86_400 * Self.second, inUse: nil)
     }
 }

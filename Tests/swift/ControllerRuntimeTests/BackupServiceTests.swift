@@ -105,7 +105,7 @@ private final class HeldStore: ObjectStore {
                 asked.append(from)
                 if let later { service?.append(later) }
             case .snapshot:
-                service?.take { MetadataSnapshot(revision: Self.newest, records: []) }
+                service?.supply { MetadataSnapshot(revision: Self.newest, records: []) }
             case .forced: break
             }
         }
@@ -168,7 +168,7 @@ private final class HeldStore: ObjectStore {
                 if from == nil { service?.loseEvents(before: Revision(revision + 1)) }
             case .snapshot:
                 let now = Revision(revision)
-                service?.take { MetadataSnapshot(revision: now, records: []) }
+                service?.supply { MetadataSnapshot(revision: now, records: []) }
             case .forced: break
             }
         }

@@ -69,7 +69,7 @@ private final class SmallStore: ObjectStore {
     private func keep(
         _ time: UInt64, inUse: Sequencer? = nil, stored: [GroupID: LogIndex] = [:], folds: Int = 1
     ) throws -> DataBackupSummary {
-        try DataBackupManager.keep(
+        try DataBackupManager.runRound(
             archive, [],
             RetentionClocks(controller: Self.hour, nodes: [], store: nil, newestObject: 0),
             keep: time, inUse: inUse, stored: stored, folds: folds)

@@ -58,19 +58,19 @@ import Testing
         try DurableFile.replace(file.path, with: Self.former)
         let loop = try EventLoop()
         let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY)).component("test")
-        let keeper = HeatStore(directory: directory.path, loop: loop, log: log)
-        keeper.advance(cluster: 7)
-        keeper.take(Self.count(101, reads: 6))
+        let store = HeatStore(directory: directory.path, loop: loop, log: log)
+        store.advance(cluster: 7)
+        store.record(Self.count(101, reads: 6))
         let frame = HeatMap.Frame(
             table: nil, from: 0, until: 102, measure: .reads, rows: 2, columns: 9)
         var copied: Bytes = []
         func wait() {
-            keeper.map(frame) { result in
+            store.map(frame) { result in
                 guard (try? result.get())?.rows.map(\.amounts) == [[5, 3], [300, 3]] else {
                     loop.schedule(after: .milliseconds(5)) { wait() }
                     return
                 }
-                keeper.copy(for: API.CopyHeat()) { copy in
+                store.copy(for: API.CopyHeat()) { copy in
                     copied =
                         (try? copy.get()).flatMap { Base64.decode(Bytes($0.records.utf8)) } ?? []
                     loop.stop()
@@ -80,7 +80,7 @@ import Testing
         wait()
         loop.stopInTime()
         loop.run()
-        keeper.close()
+        store.close()
         let told = try ByteReader.decode(copied) { (reader) throws(DatabaseError) in
             try [HeatRecord](from: &reader)
         }
@@ -117,39 +117,39 @@ import Testing
         let directories = (TemporaryDirectory(), TemporaryDirectory())
         let loop = try EventLoop()
         let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY)).component("test")
-        func keeper(_ directory: TemporaryDirectory) -> HeatStore {
-            let keeper = HeatStore(directory: directory.path, loop: loop, log: log)
-            keeper.advance(cluster: 7)
-            return keeper
+        func store(_ directory: TemporaryDirectory) -> HeatStore {
+            let store = HeatStore(directory: directory.path, loop: loop, log: log)
+            store.advance(cluster: 7)
+            return store
         }
         var frame = HeatMap.Frame(
             table: "orders", from: 0, until: 200, measure: .reads, rows: 1, columns: 200)
         frame.part = part
         /// Goes on once the first minutes in the copy of `keeper` have so many reads.
         func wait(
-            for reads: [UInt64], in keeper: HeatStore, then next: @escaping () -> Void
+            for reads: [UInt64], in store: HeatStore, then next: @escaping () -> Void
         ) {
-            keeper.map(frame) { result in
+            store.map(frame) { result in
                 let amounts = (try? result.get())?.rows.first?.amounts ?? []
                 if Array(amounts.prefix(reads.count)) == reads { return next() }
-                loop.schedule(after: .milliseconds(5)) { wait(for: reads, in: keeper, then: next) }
+                loop.schedule(after: .milliseconds(5)) { wait(for: reads, in: store, then: next) }
             }
         }
-        let (first, second) = (keeper(directories.0), keeper(directories.1))
+        let (first, second) = (store(directories.0), store(directories.1))
         var again: HeatStore?
         var isWhole = false
-        first.take(Self.count(100, reads: 5))
-        let question = try #require(second.question(to: "first"))
-        #expect(question.mark == nil && second.question(to: "first") == nil, "once at a time")
-        first.copy(for: question) { second.hear($0, of: "first") }
+        first.record(Self.count(100, reads: 5))
+        let question = try #require(second.request(to: "first"))
+        #expect(question.mark == nil && second.request(to: "first") == nil, "once at a time")
+        first.copy(for: question) { second.receive($0, of: "first") }
         wait(for: [5], in: second) {
-            second.take(Self.count(101, reads: 6))
+            second.record(Self.count(101, reads: 6))
             first.close()
-            let restarted = keeper(directories.0)
+            let restarted = store(directories.0)
             again = restarted
             wait(for: [5], in: restarted) {
-                second.copy(for: question) { restarted.hear($0, of: "second") }
-                restarted.take(Self.count(102, reads: 7))
+                second.copy(for: question) { restarted.receive($0, of: "second") }
+                restarted.record(Self.count(102, reads: 7))
                 wait(for: [5, 6, 7], in: restarted) {
                     isWhole = true
                     loop.stop()

@@ -44,11 +44,13 @@ struct ArchivedCollection {
     private func nextPage() throws(DatabaseError) -> KeyEntry.Content {
         switch contents {
         case .list(let elements):
-            return .list(try Self.take(elements) { $0.count }.map { Bytes($0) })
-        case .set(let members): return .set(try Self.take(members) { $0.count }.map { Bytes($0) })
+            return .list(try Self.readStep(elements) { $0.count }.map { Bytes($0) })
+        case .set(let members):
+            return .set(try Self.readStep(members) { $0.count }.map { Bytes($0) })
         case .sortedSet(let members):
             return .sortedSet(
-                try Self.take(members) { $0.member.count }.map { (element) throws(DatabaseError) in
+                try Self.readStep(members) { $0.member.count }.map {
+                    (element) throws(DatabaseError) in
                     guard let score = Double(element.score.text) else {
                         throw DatabaseError(.malformed, "invalid score \(element.score.text)")
                     }
@@ -56,13 +58,13 @@ struct ArchivedCollection {
                 })
         case .hash(let fields):
             return .hash(
-                try Self.take(fields) { $0.name.count + $0.value.count }.map {
+                try Self.readStep(fields) { $0.name.count + $0.value.count }.map {
                     KeyEntry.Field(
                         name: Bytes($0.name), value: Bytes($0.value), expires: $0.deadline.finite)
                 })
         case .stream(let entries, _):
             return .stream(
-                try Self.take(entries) { $0.items.reduce(0) { $0 + $1.count } }.map(Self.item))
+                try Self.readStep(entries) { $0.items.reduce(0) { $0 + $1.count } }.map(Self.item))
         }
     }
 
@@ -77,7 +79,7 @@ struct ArchivedCollection {
         StreamItem.ID(id.milliseconds, id.sequence)
     }
 
-    private static func take<Element>(
+    private static func readStep<Element>(
         _ elements: Elements<Element>, size: (Element) -> Int
     ) throws(DatabaseError) -> [Element] {
         var (taken, byteCount) = ([Element](), 0)

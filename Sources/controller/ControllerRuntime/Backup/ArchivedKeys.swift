@@ -59,7 +59,7 @@ struct ArchivedKeys {
     /// Tables to read before the next of `matches`.
     private var tables: [Scan] = []
     /// The table of `keyspace`, also after that has ended.
-    private var home: Table?
+    private var keyspaceTable: Table?
     /// Complete unless `pageScan` is loading them.
     private var pages: ArchivedPages?
     private var pageScan: Scan?
@@ -154,7 +154,7 @@ struct ArchivedKeys {
         let catalog = try loadedCatalog()
         if let table {
             let prefix = table.partitioning == .range ? Bytes(query.pattern.prefix) : []
-            home = table
+            keyspaceTable = table
             keyspace = Scan(table: table, range: Self.range(ofPrefix: prefix))
             return
         }
@@ -278,16 +278,16 @@ struct ArchivedKeys {
 
     /// Sets `collection`, or else `pageScan` if its pages are not in memory.
     private mutating func open(_ value: NewValue, owner: UInt64, key: Bytes) throws(DatabaseError) {
-        guard let home else {
+        guard let keyspaceTable else {
             preconditionFailure("internal error: a key was read without its table")
         }
-        var store = ArchivedPages(of: owner, key: key, in: home.partitioning, at: time)
+        var store = ArchivedPages(of: owner, key: key, in: keyspaceTable.partitioning, at: time)
         if owner != 0 {
-            let shared = ArchivedPages(of: nil, key: key, in: home.partitioning, at: time)
+            let shared = ArchivedPages(of: nil, key: key, in: keyspaceTable.partitioning, at: time)
             guard let pages, pages.range == store.range || pages.range == shared.range else {
                 // Each scan looks through all recent changes, so from the second collection on, one serves many.
                 let next = pages == nil || crowded == shared.range ? store : shared
-                (pages, pageScan) = (next, Scan(table: home, range: next.range))
+                (pages, pageScan) = (next, Scan(table: keyspaceTable, range: next.range))
                 return
             }
             store = pages
@@ -365,7 +365,7 @@ struct ArchivedKeys {
         let ahead = clock.flatMap {
             coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: moment)
         }
-        let isHome = scan.table.id == home?.id
+        let isHome = scan.table.id == keyspaceTable?.id
         let wanted = isHome ? points : RecoveryPoints(moment)
         if ahead == nil, let plan = try? coverage.plan(scan.table.id, scan.range, at: wanted) {
             return plan

@@ -17,7 +17,7 @@ final class JobProgress: Sendable {
     }
 
     /// Throws if the job was cancelled.
-    func goOn(done: Int, total: Int) throws(DatabaseError) {
+    func advance(done: Int, total: Int) throws(DatabaseError) {
         set(done: done, total: total)
         guard !state.withLock({ $0.isStopped }) else {
             throw DatabaseError(.notLeader, "the backup job was cancelled")
@@ -61,8 +61,8 @@ final class BackupJobs {
     }
 
     func end(_ id: UInt64, _ outcome: Result<JSONValue, DatabaseError>) {
-        guard let place = jobs.firstIndex(where: { $0.id == id }) else { return }
-        jobs[place].outcome = outcome
+        guard let index = jobs.firstIndex(where: { $0.id == id }) else { return }
+        jobs[index].outcome = outcome
     }
 
     func view(_ id: UInt64) throws(DatabaseError) -> BackupJobView<JSONValue> {

@@ -28,7 +28,8 @@ extension SnapshotProgress {
 extension DataBackupState {
     init(_ manager: DataBackupManager) {
         self.init(
-            destination: manager.place.store.description, isEncrypted: manager.place.isEncrypted)
+            destination: manager.destination.store.description,
+            isEncrypted: manager.destination.isEncrypted)
         (summary, problem) = (manager.summary, manager.problem)
         (emptiedAfter, harmlessGaps) = (manager.emptiedAfter, manager.harmlessGaps)
     }

@@ -16,7 +16,7 @@ import Threads
 /// snapshots.
 final class BackupService: Sendable {
     /// From the thread to the loop. `session` is that of the `begin` it belongs to.
-    enum Wish: Sendable {
+    enum Request: Sendable {
         /// Events from this revision on; nil: none before a snapshot.
         case watch(session: UInt64, from: Revision?)
         case snapshot(session: UInt64)
@@ -67,7 +67,7 @@ final class BackupService: Sendable {
     private static let retryPauseMin = Nanoseconds.milliseconds(250)
     private static let retryPauseMax = Nanoseconds.seconds(15)
     /// Between two looks whether the destination still holds what was stored there.
-    private static let lookInterval = Nanoseconds.seconds(30)
+    private static let checkInterval = Nanoseconds.seconds(30)
 
     /// A new cluster finalizes its format version within this time, so a shorter wait is no failure.
     private static let formatPatience = Nanoseconds.seconds(10)
@@ -79,7 +79,7 @@ final class BackupService: Sendable {
     private let wanted: Mutex<BackupSettings>
     private let log: ComponentLog
     let metrics: BackupMetrics
-    private let mailbox: Mailbox<Wish>
+    private let mailbox: Mailbox<Request>
     private let inbox = Mutex(Inbox())
     private let wakeUp = TimedSignal()
     private let published = Mutex(Status())
@@ -90,14 +90,14 @@ final class BackupService: Sendable {
     init(
         to destination: any ObjectStore, keys: ArchiveKeys = .none, settings: BackupSettings,
         loop: EventLoop,
-        log: ComponentLog, metrics: BackupMetrics, receive: @escaping (Wish) -> Void
+        log: ComponentLog, metrics: BackupMetrics, receive: @escaping (Request) -> Void
     ) throws(DatabaseError) {
         archive = BackupArchive(destination, keys: keys)
         awaitsFormat = Atomic(!keys.isEmpty)
         wanted = Mutex(settings)
         self.log = log
         self.metrics = metrics
-        mailbox = loop.makeMailbox(capacity: 64) { for wish in $0 { receive(wish) } }
+        mailbox = loop.makeMailbox(capacity: 64) { for request in $0 { receive(request) } }
         let started = try NamedThread(name: "backup") { [self] in run() }
         thread.withLock { $0 = started }
     }
@@ -124,7 +124,7 @@ final class BackupService: Sendable {
     /// This controller acts. Answers the session's number.
     func begin(cluster: UInt64) -> UInt64 {
         metrics.keeping.isOn = true
-        return tell { inbox in
+        return send { inbox in
             inbox = Inbox(
                 session: inbox.session + 1, cluster: cluster, rest: inbox.rest,
                 forced: inbox.forced)
@@ -135,7 +135,7 @@ final class BackupService: Sendable {
     /// It acts no more. What waits is still stored, if that succeeds at once.
     func end() {
         metrics.keeping.isOn = false
-        tell { inbox in
+        send { inbox in
             let events = inbox.lostBefore == nil ? inbox.events : []
             inbox = Inbox(
                 session: inbox.session + 1, rest: (inbox.session, events), forced: inbox.forced)
@@ -143,7 +143,7 @@ final class BackupService: Sendable {
     }
 
     func append(_ event: BackupEvent) {
-        tell { inbox in
+        send { inbox in
             guard inbox.cluster != nil else { return }
             if inbox.changeCount + event.changes.count > Self.changesMax {
                 inbox.events = []
@@ -158,7 +158,7 @@ final class BackupService: Sendable {
 
     /// Events before `revision`, from which on they come now, cannot be had any more.
     func loseEvents(before revision: Revision) {
-        tell { inbox in
+        send { inbox in
             inbox.events = []
             inbox.changeCount = 0
             inbox.lostBefore = revision
@@ -166,19 +166,19 @@ final class BackupService: Sendable {
     }
 
     /// The backup cannot be continued by this cluster.
-    func refuse(_ error: DatabaseError) { tell { $0.refusal = error } }
+    func refuse(_ error: DatabaseError) { send { $0.refusal = error } }
 
     /// The answer to a wish for a snapshot; `make` is called on the thread.
-    func take(snapshot make: @escaping @Sendable () -> MetadataSnapshot) {
-        tell { $0.snapshot = make }
+    func supply(snapshot make: @escaping @Sendable () -> MetadataSnapshot) {
+        send { $0.snapshot = make }
     }
 
     /// Stores everything and a snapshot now; `.forced` follows.
-    func force(job: UInt64) { tell { $0.forced.append(job) } }
+    func force(job: UInt64) { send { $0.forced.append(job) } }
 
     /// Ends the thread.
     func close() {
-        tell { $0.isClosing = true }
+        send { $0.isClosing = true }
         destination.abort()
         let ending = thread.withLock { thread in
             defer { thread = nil }
@@ -187,7 +187,7 @@ final class BackupService: Sendable {
         ending?.join()
     }
 
-    private func tell<Answer>(_ body: (inout Inbox) -> Answer) -> Answer {
+    private func send<Answer>(_ body: (inout Inbox) -> Answer) -> Answer {
         let answer = inbox.withLock { body(&$0) }
         wakeUp.signal()
         return answer
@@ -207,7 +207,7 @@ final class BackupService: Sendable {
         /// To be told when the status that they led to is published.
         var ended: [(job: UInt64, error: DatabaseError?)] = []
         var behindSince: Instant?
-        var lookAt = Instant.origin
+        var checkAt = Instant.origin
         /// What was stored and is not there any more; nil when all is.
         var loss: String?
         /// What a new snapshot makes surplus is to be looked for.
@@ -238,7 +238,7 @@ final class BackupService: Sendable {
                 end(&work, DatabaseError(.notLeader, "this controller is a standby"))
             } else if EventLoop.monotonicNow() >= work.retryAt ?? .origin {
                 attempt(&work)
-                if work.retryAt == nil { makeRoom(&work) }
+                if work.retryAt == nil { prune(&work) }
             }
             publish(&work)
             for ended in work.ended { post(.forced(job: ended.job, ended.error)) }
@@ -253,8 +253,8 @@ final class BackupService: Sendable {
 
     /// Takes over what the loop has told; false at the end.
     private func receive(_ work: inout Work) -> Bool {
-        let told = inbox.withLock { inbox in
-            let told = inbox
+        let received = inbox.withLock { inbox in
+            let received = inbox
             inbox.events = []
             inbox.since = nil
             inbox.changeCount = 0
@@ -263,27 +263,27 @@ final class BackupService: Sendable {
             inbox.snapshot = nil
             inbox.refusal = nil
             inbox.forced = []
-            return told
+            return received
         }
-        if told.session != work.session { finish(&work, told.rest) }
-        guard !told.isClosing else { return false }
-        if told.session != work.session {
+        if received.session != work.session { finish(&work, received.rest) }
+        guard !received.isClosing else { return false }
+        if received.session != work.session {
             let (forced, lastSuccess) = (work.forced, work.lastSuccess)
             let failures = work.failures
-            work = Work(session: told.session, forced: forced, lastSuccess: lastSuccess)
+            work = Work(session: received.session, forced: forced, lastSuccess: lastSuccess)
             work.failures = failures
-            work.writer = told.cluster.map {
+            work.writer = received.cluster.map {
                 BackupWriter(archive, cluster: $0, settings: settings)
             }
         }
         work.writer?.settings = settings
-        work.forced += told.forced
-        if let refusal = told.refusal { work.refusal = refusal }
-        if let revision = told.lostBefore { work.writer?.loseEvents(before: revision) }
-        for event in told.events { work.writer?.append(event) }
-        if let snapshot = told.snapshot { work.snapshot = snapshot }
+        work.forced += received.forced
+        if let refusal = received.refusal { work.refusal = refusal }
+        if let revision = received.lostBefore { work.writer?.loseEvents(before: revision) }
+        for event in received.events { work.writer?.append(event) }
+        if let snapshot = received.snapshot { work.snapshot = snapshot }
         if let writer = work.writer, writer.isBehind || work.refusal != nil {
-            work.behindSince = work.behindSince ?? told.since ?? EventLoop.monotonicNow()
+            work.behindSince = work.behindSince ?? received.since ?? EventLoop.monotonicNow()
         }
         return true
     }
@@ -325,7 +325,7 @@ final class BackupService: Sendable {
 
     /// Nothing hangs on it: what may not be deleted or cannot be put together stays as it is, and
     /// is tried again when the next snapshot is due.
-    private func makeRoom(_ work: inout Work) {
+    private func prune(_ work: inout Work) {
         let now = Self.wallClock
         do throws(DatabaseError) {
             if work.writer?.isMerging == true {
@@ -359,7 +359,7 @@ final class BackupService: Sendable {
         if !work.hasBegun {
             let from = try work.writer?.begin() ?? nil
             work.hasBegun = true
-            work.lookAt = now + Self.lookInterval
+            work.checkAt = now + Self.checkInterval
             post(.watch(session: work.session, from: from))
         }
         if let make = work.snapshot {
@@ -372,9 +372,9 @@ final class BackupService: Sendable {
             end(&work, nil)
             work.isPruningDue = true
         }
-        if now >= work.lookAt {
-            if try work.writer?.look() == false { note(lossIn: &work) }
-            work.lookAt = now + Self.lookInterval
+        if now >= work.checkAt {
+            if try work.writer?.look() == false { record(lossIn: &work) }
+            work.checkAt = now + Self.checkInterval
         }
         let isDue = work.behindSince.map { now >= $0 + Self.gatherTime } ?? true
         if isDue || !work.forced.isEmpty { try work.writer?.flush() }
@@ -391,7 +391,7 @@ final class BackupService: Sendable {
         }
     }
 
-    private func note(lossIn work: inout Work) {
+    private func record(lossIn work: inout Work) {
         let loss = DatabaseError(
             .storageFailed,
             "the backup objects in \(destination.description) are missing: they were "
@@ -403,9 +403,9 @@ final class BackupService: Sendable {
             "objects are missing from the metadata backup", [LogField("reason", loss.message)])
     }
 
-    private func post(_ wish: Wish) {
+    private func post(_ request: Request) {
         // Full only while the loop stands still for long, or when it has ended.
-        while !mailbox.post(wish), !inbox.withLock({ $0.isClosing }) { usleep(10_000) }
+        while !mailbox.post(request), !inbox.withLock({ $0.isClosing }) { usleep(10_000) }
     }
 
     private func publish(_ work: inout Work) {

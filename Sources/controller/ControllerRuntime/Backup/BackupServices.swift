@@ -57,10 +57,10 @@ struct BackupServices {
         guard let data, let controller = core.controller else {
             return fail(id, Self.hasNoDataBackup)
         }
-        let archive = data.place.archive(of: controller.cluster)
+        let archive = data.destination.archive(of: controller.cluster)
         data.verifications.run(id) { (job) throws(DatabaseError) in
             let found = DataVerificationView(
-                try archive.verify(job.goOn), destination: archive.store.description)
+                try archive.verify(job.advance), destination: archive.store.description)
             return (found, found.outcome)
         } ended: { [unowned core] in
             core.step(.backupEnded(id, $0))
@@ -83,7 +83,7 @@ struct BackupServices {
     /// Called twice a second.
     func maintainData(_ sessions: SessionTable) {
         guard let data, let controller = core.controller, controller.isActing else { return }
-        data.keep(
+        data.maintain(
             controller, clocks: retentionClocks(sessions), now: core.loop.now,
             holes: { [unowned core] in core.step(.backupHoles($0)) },
             ended: { [unowned core] in core.step(.backupEnded($0, $1)) })

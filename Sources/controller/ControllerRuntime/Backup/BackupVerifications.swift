@@ -11,15 +11,15 @@ final class BackupVerifications<View: Encodable & Sendable> {
 
     private let name: String
     private let threads: BackgroundJobs
-    private let note: (View) -> Void
+    private let record: (View) -> Void
     private var operation: OperationID?
     private var job = JobProgress()
     private var result: View?
 
     /// `name`: of the threads. `note`: takes what each of them found.
-    init(_ name: String, _ loop: EventLoop, note: @escaping (View) -> Void) {
+    init(_ name: String, _ loop: EventLoop, record: @escaping (View) -> Void) {
         self.name = name
-        self.note = note
+        self.record = record
         threads = BackgroundJobs(loop)
     }
 
@@ -37,7 +37,7 @@ final class BackupVerifications<View: Encodable & Sendable> {
         } _: { [unowned self] found in
             switch found {
             case .success(let found):
-                note(found.view)
+                record(found.view)
                 if operation == id { result = found.view }
             // Cancelled, or the next controller to act asks for it again; that may be this one.
             case .failure(let error): guard error.code != .notLeader else { return }

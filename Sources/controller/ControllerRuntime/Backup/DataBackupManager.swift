@@ -22,7 +22,7 @@ final class DataBackupManager {
     private static let gapPatience = Nanoseconds.seconds(15)
     private static let retryInterval = Nanoseconds.seconds(15)
 
-    let place: DataBackupDestination
+    let destination: DataBackupDestination
     let jobs = BackupJobs()
     let threads: BackgroundJobs
     let keyReads: KeyReads
@@ -52,18 +52,18 @@ final class DataBackupManager {
     /// What nodes had stored a while ago.
     private var storedBefore: (at: Instant, groups: [GroupID: LogIndex])?
 
-    init(_ place: DataBackupDestination, metrics: DataBackupMetrics, _ loop: EventLoop) {
-        self.place = place
+    init(_ destination: DataBackupDestination, metrics: DataBackupMetrics, _ loop: EventLoop) {
+        self.destination = destination
         self.metrics = metrics
         threads = BackgroundJobs(loop)
         keyReads = KeyReads(loop)
-        verifications = BackupVerifications("data-verify", loop, note: metrics.verified)
+        verifications = BackupVerifications("data-verify", loop, record: metrics.verified)
         upkeep = BackgroundJobs(loop)
     }
 
     func close() {
         verifications.stop()
-        place.store.abort()
+        destination.store.abort()
         keyReads.close()
         threads.close()
         verifications.close()
@@ -89,7 +89,7 @@ final class DataBackupManager {
     }
 
     /// For a while: an operator who takes longer asks again. Until then nothing is deleted that it needs.
-    func note(plan: [RestoreRequest], of job: UInt64, now: Instant) { plans[job] = (now, plan) }
+    func record(plan: [RestoreRequest], of job: UInt64, now: Instant) { plans[job] = (now, plan) }
 
     func plan(of job: UInt64) -> [RestoreRequest] { plans[job]?.requests ?? [] }
 
@@ -115,7 +115,7 @@ final class DataBackupManager {
 
     /// Called twice a second while the controller acts. `holes`: keys that are to be copied again.
     /// `ended`: what became of operations that waited.
-    func keep(
+    func maintain(
         _ controller: Controller, clocks: RetentionClocks, now: Instant,
         holes: @escaping ([BackupHole]) -> Void,
         ended: @escaping (OperationID, Result<String, DatabaseError>) -> Void
@@ -135,7 +135,7 @@ final class DataBackupManager {
         let settled = tablesSeen.filter { now - $0.value >= Self.firstStoreTime }
         nextAt = now + Self.interval
         let (archive, keep) = (
-            place.archive(of: controller.cluster), controller.dataBackupKeep
+            destination.archive(of: controller.cluster), controller.dataBackupKeep
         )
         // What was planned a moment ago is read a moment later.
         plans = plans.filter { now - $0.value.at < Self.planTime }
@@ -152,7 +152,7 @@ final class DataBackupManager {
         let known = knownLongSince(stored, now: now)
         upkeep.run("data-catalogue") { () throws(DatabaseError) -> DataBackupSummary in
             try Self.expect(awaited, in: archive)
-            return try Self.keep(
+            return try Self.runRound(
                 archive, present, clocks, keep: keep.count, inUse: inUse, streams: streams,
                 stored: known)
         } _: { [unowned self] result in
@@ -169,7 +169,7 @@ final class DataBackupManager {
                     arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
                 }
                 found.holes.removeAll { settled[$0.source] == nil }
-                noteEmptying(found)
+                recordEmptying(found)
                 (summary, problem) = (found, nil)
                 // Nodes store an object a second each: what they bring in the meantime may be more than a round.
                 if found.hasMore { nextAt = now }
@@ -202,7 +202,7 @@ final class DataBackupManager {
         let lacking = Set((summary?.holes ?? []).map(\.table))
         guard let table = tables.first(where: { lacking.contains($0.id) }) else {
             return .success(
-                "all earlier writes are backed up in \(place.store.description): \(summary?.objects ?? 0) objects"
+                "all earlier writes are backed up in \(destination.store.description): \(summary?.objects ?? 0) objects"
             )
         }
         return .failure(
@@ -213,7 +213,7 @@ final class DataBackupManager {
     }
 
     /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
-    private func noteEmptying(_ found: DataBackupSummary) {
+    private func recordEmptying(_ found: DataBackupSummary) {
         if let last = summary, last.oldest != 0, !found.hadCatalogue {
             emptiedAfter = emptiedAfter ?? last.at
         } else if let time = emptiedAfter,
@@ -271,7 +271,7 @@ final class DataBackupManager {
 
     /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be
     /// there of quorum tables. `stored`: what nodes have said to be here.
-    static func keep(
+    static func runRound(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
         inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
         stored: [GroupID: LogIndex] = [:], folds: Int? = nil

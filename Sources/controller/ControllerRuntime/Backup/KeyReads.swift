@@ -55,7 +55,7 @@ final class KeyReads {
     }
 
     /// `mayRead` applies to the page after this one.
-    func takePage(
+    func popPage(
         for connection: ConnectionID, mayRead: @escaping Filter
     ) throws(DatabaseError) -> KeyPageView {
         guard let read = reads[connection] else {

@@ -31,13 +31,13 @@ final class MetadataBackupManager {
         self.core = core
         self.isMigrating = isMigrating
         sharedDestination = settings.sharedDestination
-        var deliver: (BackupService.Wish) -> Void = { _ in }
+        var deliver: (BackupService.Request) -> Void = { _ in }
         service = try BackupService(
             to: settings.destination, keys: settings.keys, settings: settings.settings,
             loop: core.loop, log: log, metrics: metrics
         ) { deliver($0) }
         threads = BackgroundJobs(core.loop)
-        verifications = BackupVerifications("backup-verify", core.loop, note: metrics.verified)
+        verifications = BackupVerifications("backup-verify", core.loop, record: metrics.verified)
         deliver = { [unowned self] in receive($0) }
     }
 
@@ -69,16 +69,16 @@ final class MetadataBackupManager {
         watch = nil
     }
 
-    private func receive(_ wish: BackupService.Wish) {
+    private func receive(_ request: BackupService.Request) {
 
-        switch wish {
+        switch request {
         case .watch(let session, let from):
             guard session == self.session else { return }
             startWatch(from: from)
         case .snapshot(let session):
             guard session == self.session, let state = core.backend.state else { return }
             // A copy shares its memory: the records are gathered on the backup's thread.
-            service.take {
+            service.supply {
                 MetadataSnapshot(revision: state.revision, records: state.range(prefix: []))
             }
         case .forced(let job, let error):
@@ -147,7 +147,7 @@ final class MetadataBackupManager {
 
         let archive = service.archive
         verifications.run(id) { (job) throws(DatabaseError) in
-            let found = try archive.verify(progress: job.goOn)
+            let found = try archive.verify(progress: job.advance)
             return (
                 BackupVerificationView(found, destination: archive.destination.description),
                 found.summary

@@ -39,13 +39,13 @@ extension SitePlan {
                 if let metadata = options.metadata { known.adopt(metadata, at: options.moment) }
                 isChanged = known.tables != before
                 return .cluster(hasMetadata: options.metadata != nil)
-            }, progress.goOn)
+            }, progress.advance)
         self.init(
             source, assessment, at: options.moment, groups: options.groups,
             usesCallersNames: isChanged
         ) { RestoreSize(of: $0).bytes(in: archive) }
         func poll() throws(DatabaseError) {
-            try progress.goOn(done: progress.value.done, total: progress.value.total)
+            try progress.advance(done: progress.value.done, total: progress.value.total)
         }
         try findIncompleteCollections(in: archive, assessment.archive, poll)
         let names = try NameCheck(

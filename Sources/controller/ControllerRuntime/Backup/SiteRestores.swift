@@ -40,7 +40,7 @@ final class SiteRestores {
     init(core: CoreDriver, keyring: Keyring, dataBackup: DataBackupManager?) {
         self.core = core
         self.keyring = keyring
-        destination = dataBackup?.place
+        destination = dataBackup?.destination
         jobs = dataBackup?.jobs ?? BackupJobs()
     }
 

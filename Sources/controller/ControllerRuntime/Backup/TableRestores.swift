@@ -63,7 +63,7 @@ final class TableRestores {
             groups: controller.groups.count)
         // The latest writes may not have reached the backup yet.
         watermarks.request(repeatedly: deletion != nil)
-        let archive = backup.place.archive(of: controller.cluster)
+        let archive = backup.destination.archive(of: controller.cluster)
         let (id, progress) = try backup.jobs.add(call.context.verb)
         let isDry = call.context.isDry
         let isTime = Sequencer(arguments.at) == nil
@@ -110,7 +110,7 @@ final class TableRestores {
                         known.tables = [TableEntry(table: request.source, since: .zero)]
                     }
                     return .table(inquiry.table, keys: inquiry.keys)
-                }, progress.goOn)
+                }, progress.advance)
             if let problem = assessment.tables.first(where: { !$0.objects.isEmpty })?.problem {
                 throw DatabaseError(.refused, problem)
             }
@@ -138,7 +138,7 @@ final class TableRestores {
             if isDry, case .refused(let error) = rehearsal.start(request) {
                 result = .failure(error)
             }
-            backups.data?.note(plan: [request], of: job, now: context.core.loop.now)
+            backups.data?.record(plan: [request], of: job, now: context.core.loop.now)
         }
         backups.data?.jobs.end(
             job,

@@ -108,7 +108,7 @@ final class ConsolePages: Sendable {
 
     func open(_ inbox: Mailbox<ConsoleRequest>) { self.inbox.withLock { $0 = inbox } }
 
-    func publish(_ picture: StandbySnapshot) { standby.withLock { $0 = picture } }
+    func publish(_ snapshot: StandbySnapshot) { standby.withLock { $0 = snapshot } }
 
     private func elsewhere(_ request: AdminHTTP.AdminRequest) -> AdminResponse? {
         request.link(to: Self.path, at: standby.withLock { $0.acting?.admin ?? "" })

@@ -17,19 +17,19 @@ enum ForecastProcess {
     /// From the question on, with the wait for others. Less than `ConsoleState.patience`, so that who asked hears why.
     static let patience = Nanoseconds.seconds(140)
     /// Of what the child says on its standard error.
-    private static let complaintBytesMax = 300
+    private static let errorBytesMax = 300
 
     /// So often it is looked whether somebody still waits.
-    private static let lookInterval = Nanoseconds.milliseconds(200)
+    private static let pollInterval = Nanoseconds.milliseconds(200)
 
     /// The whole answer, as JSON. Blocks, and leaves the calling thread at the lowest priority.
     static func answer(
-        _ order: ForecastOrder, for wish: ForecastCancellation, until deadline: Instant,
+        _ order: ForecastOrder, for cancellation: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
     ) throws(DatabaseError) -> Bytes {
         // Of this thread alone, and of the child, which inherits it: the loop, the logs and everybody else come first.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19)
-        try check(wish, deadline)
+        try check(cancellation, deadline)
         var writer = ByteWriter()
         writer.write(AdminJSON.encode(order))
         writer.write(try copy().encode())
@@ -41,20 +41,20 @@ enum ForecastProcess {
                 "cannot start the simulation process: \(String(cString: strerror(error)))")
         }
         defer { for end in [child.input, child.output, child.error] { close(end) } }
-        let said: (output: Bytes, complaint: Bytes)
+        let streams: (output: Bytes, errorText: Bytes)
         do throws(DatabaseError) {
-            said = try exchange(writer.take(), with: child, for: wish, until: deadline)
+            streams = try exchange(writer.take(), with: child, for: cancellation, until: deadline)
         } catch {
             kill(child.pid, SIGKILL)
             _ = end(of: child.pid)
             throw error
         }
         let ending = end(of: child.pid)
-        let outcome = try? ByteReader.decode(said.output) { (reader) throws(DatabaseError) in
+        let outcome = try? ByteReader.decode(streams.output) { (reader) throws(DatabaseError) in
             (error: try reader.readError(), answer: try reader.readBytes())
         }
         guard let outcome else {
-            let line = said.complaint.split(separator: UInt8(ascii: "\n")).first
+            let line = streams.errorText.split(separator: UInt8(ascii: "\n")).first
             throw failure(
                 "its process \(ending)"
                     + (line.map { ": " + String(decoding: $0, as: UTF8.self) } ?? ""))
@@ -63,10 +63,10 @@ enum ForecastProcess {
         return outcome.answer
     }
 
-    private static func check(_ wish: ForecastCancellation, _ deadline: Instant)
+    private static func check(_ cancellation: ForecastCancellation, _ deadline: Instant)
         throws(DatabaseError)
     {
-        if wish.isWithdrawn.load(ordering: .relaxed) {
+        if cancellation.isWithdrawn.load(ordering: .relaxed) {
             throw DatabaseError(
                 .refused, "the forecast was superseded by a newer request from the same page")
         }
@@ -85,26 +85,26 @@ enum ForecastProcess {
 
     /// Feeds the child, and reads until it has closed its ends, which it does by ending.
     private static func exchange(
-        _ input: Bytes, with child: rangekeeper_child, for wish: ForecastCancellation,
+        _ input: Bytes, with child: rangekeeper_child, for cancellation: ForecastCancellation,
         until deadline: Instant
-    ) throws(DatabaseError) -> (output: Bytes, complaint: Bytes) {
+    ) throws(DatabaseError) -> (output: Bytes, errorText: Bytes) {
         // `poll` passes over negative descriptors.
         var pipes = [
             pollfd(fd: child.input, events: Int16(POLLOUT), revents: 0),
             pollfd(fd: child.output, events: Int16(POLLIN), revents: 0),
             pollfd(fd: child.error, events: Int16(POLLIN), revents: 0),
         ]
-        var (rest, output, complaint) = (input[...], Bytes(), Bytes())
+        var (rest, output, errorText) = (input[...], Bytes(), Bytes())
         var buffer = Bytes(repeating: 0, count: 64 << 10)
-        func take(_ pipe: inout pollfd) -> ArraySlice<UInt8> {
+        func drain(_ pipe: inout pollfd) -> ArraySlice<UInt8> {
             guard pipe.revents != 0 else { return [] }
             let count = buffer.withUnsafeMutableBytes { read(pipe.fd, $0.baseAddress, $0.count) }
             if count == 0 || count < 0 && !isPassing(errno) { pipe.fd = -1 }
             return buffer[..<max(count, 0)]
         }
         while pipes[1].fd >= 0 || pipes[2].fd >= 0 {
-            try check(wish, deadline)
-            guard poll(&pipes, 3, Int32(lookInterval.millisecondsRoundedUp)) >= 0 else {
+            try check(cancellation, deadline)
+            guard poll(&pipes, 3, Int32(pollInterval.millisecondsRoundedUp)) >= 0 else {
                 if isPassing(errno) { continue }
                 throw failure(
                     "cannot wait for the simulation process: \(String(cString: strerror(errno)))")
@@ -115,14 +115,14 @@ enum ForecastProcess {
                 rest = rest.dropFirst(max(count, 0))
                 if isGone || rest.isEmpty { pipes[0].fd = -1 }
             }
-            output += take(&pipes[1])
-            let room = complaintBytesMax - complaint.count
-            complaint += take(&pipes[2]).prefix(room)
+            output += drain(&pipes[1])
+            let remaining = errorBytesMax - errorText.count
+            errorText += drain(&pipes[2]).prefix(remaining)
             guard output.count <= Limits.answerBytesMax else {
                 throw failure("the simulation output exceeds \(Limits.answerBytesMax) bytes")
             }
         }
-        return (output, complaint)
+        return (output, errorText)
     }
 
     private static func isPassing(_ error: Int32) -> Bool { error == EINTR || error == EAGAIN }

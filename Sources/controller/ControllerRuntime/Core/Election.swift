@@ -181,10 +181,10 @@ final class Election {
     }
 
     /// Called twice a second. A standby keeps its shards decoded, and the active controller renews its lease.
-    func maintain(_ store: any MetadataStore, _ state: RevisionedState, isOutOfSpace: Bool) {
+    func maintain(_ store: any MetadataStore, _ state: RevisionedState, lacksResources: Bool) {
         if attemptTerm == nil { warmShards.follow(store, state) }
         // Pending requests fail now, and new ones are refused with the reason.
-        if isOutOfSpace { core.step(.leaseLost) }
+        if lacksResources { core.step(.leaseLost) }
         if attemptTerm != nil, lease != .none {
             let number = attempt
             store.keepAlive(lease, now: core.loop.now) { [unowned self] in

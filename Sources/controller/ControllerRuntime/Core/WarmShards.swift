@@ -31,7 +31,7 @@ final class WarmShards {
         watch = try? store.watch(prefix: [], from: state.revision.next()) { [unowned self] result in
             guard own == generation else { return }
             switch result {
-            case .success(let event): take(event)
+            case .success(let event): apply(event)
             case .failure: end()
             }
         }
@@ -52,7 +52,7 @@ final class WarmShards {
             shards = read
             let missed = waiting
             waiting = []
-            for event in missed { take(event) }
+            for event in missed { apply(event) }
         }
     }
 
@@ -68,7 +68,7 @@ final class WarmShards {
         (store, watch, shards, waiting) = (nil, nil, nil, [])
     }
 
-    private func take(_ event: MetadataEvent) {
+    private func apply(_ event: MetadataEvent) {
         guard shards != nil else {
             waiting.append(event)
             if waiting.count > Self.waitingMax { end() }

@@ -87,7 +87,7 @@ final class HealthReporter {
         guard core.isActing else { return }
         scanSpareCapacity()
         core.step(.findings(findings()))
-        let alerts = inbox.takeAll()
+        let alerts = inbox.drain()
         if !alerts.isEmpty { core.step(.alerts(alerts)) }
     }
 

@@ -168,7 +168,7 @@ final class HeatStore {
     // MARK: Use
 
     /// Of this controller, which acts.
-    func take(_ count: HeatCount) {
+    func record(_ count: HeatCount) {
         jobs.run("heat") { [history] in
             history.add(count)
         } _: {
@@ -222,22 +222,22 @@ final class HeatStore {
     /// Called twice a second. Every controller pulls from every other one, so the history survives while one has it.
     func replicate(from peers: ControllerPeers) {
         for view in peers.reachable() {
-            guard let request = question(to: view.name) else { continue }
+            guard let request = request(to: view.name) else { continue }
             peers.send(request, to: view.rpc, timeout: Self.copyTimeout) { [weak self] in
-                self?.hear($0, of: view.name)
+                self?.receive($0, of: view.name)
             }
         }
     }
 
     /// What this one is to be asked now, for `hear`; nil while it need not be.
-    func question(to name: String) -> API.CopyHeat? {
+    func request(to name: String) -> API.CopyHeat? {
         let peer = peers[name]
         if let peer, peer.isAsked || loop.now - peer.askedAt < Self.askInterval { return nil }
         peers[name] = Peer(mark: peer?.mark, askedAt: loop.now, isAsked: true)
         return API.CopyHeat(mark: peer?.mark, by: Self.byNode, kind: Self.clientKind)
     }
 
-    func hear(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
+    func receive(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
         // One of an earlier version does not know the question.
         guard case .success(let copy) = answer, let bytes = Base64.decode(Bytes(copy.records.utf8))
         else {

@@ -25,7 +25,7 @@ final class PeerRequest: RPCConnectionDelegate {
     private var client: RPCClient?
     private var timer: LoopTimer?
     private var completion: ((Result<Bytes, DatabaseError>) -> Void)?
-    private var kept: PeerRequest?
+    private var retained: PeerRequest?
 
     /// A failure `.unavailable` means that the controller could not be reached; any other is its answer, or that
     /// none came in time.
@@ -34,8 +34,8 @@ final class PeerRequest: RPCConnectionDelegate {
         transport: RPCTransport, hello: Hello, timeout: Nanoseconds,
         _ completion: @escaping (Result<Call.Response, DatabaseError>) -> Void
     ) {
-        let place: SocketAddress
-        do throws(DatabaseError) { place = try SocketAddress.parse(address) } catch {
+        let socket: SocketAddress
+        do throws(DatabaseError) { socket = try SocketAddress.parse(address) } catch {
             return completion(.failure(error))
         }
         let request = PeerRequest(
@@ -60,7 +60,7 @@ final class PeerRequest: RPCConnectionDelegate {
                             code == .unavailable ? .refused : code, answer.message ?? "no answer")))
             }
         }
-        request.begin(place, transport, hello, timeout)
+        request.begin(socket, transport, hello, timeout)
     }
 
     private init(_ body: Bytes, _ completion: @escaping (Result<Bytes, DatabaseError>) -> Void) {
@@ -69,10 +69,10 @@ final class PeerRequest: RPCConnectionDelegate {
     }
 
     private func begin(
-        _ place: SocketAddress, _ transport: RPCTransport, _ hello: Hello, _ timeout: Nanoseconds
+        _ socket: SocketAddress, _ transport: RPCTransport, _ hello: Hello, _ timeout: Nanoseconds
     ) {
-        kept = self
-        client = RPCClient(transport: transport, address: place, hello: { hello }, delegate: self)
+        retained = self
+        client = RPCClient(transport: transport, address: socket, hello: { hello }, delegate: self)
         timer = transport.loop.schedule(after: timeout) { [weak self] in
             self?.end(
                 .failure(
@@ -87,7 +87,7 @@ final class PeerRequest: RPCConnectionDelegate {
         timer?.cancel()
         client?.close()
         completion(result)
-        kept = nil
+        retained = nil
     }
 
     func connectionDidOpen(_ connection: RPCConnection) {

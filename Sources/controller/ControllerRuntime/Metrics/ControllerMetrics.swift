@@ -213,12 +213,12 @@ struct ControllerMetrics: Sendable {
     }
 
     /// One line for `systemctl status`.
-    func sentence(_ quorum: MetadataRaftMetrics, obstacle: String?) -> String {
+    func sentence(_ raft: MetadataRaftMetrics, obstacle: String?) -> String {
         guard isServing.value == 1 else {
             if let obstacle { return "cannot become active: \(obstacle)" }
             if hasLeader.value == 1 { return "standing by: another controller is active" }
-            return "waiting for a majority of the controllers: \(quorum.reachable.value) of "
-                + "\(quorum.members.value) reachable"
+            return "waiting for a majority of the controllers: \(raft.reachable.value) of "
+                + "\(raft.members.value) reachable"
         }
         func listed(_ gauges: [Gauge], _ names: [String]) -> String {
             let parts = zip(gauges, names).filter { $0.0.value > 0 }.map { "\($0.0.value) \($0.1)" }

@@ -18,7 +18,7 @@ struct OperationMetrics: Sendable {
     static let ranksMax = 10
 
     /// What was told already, so that counters rise once for each thing.
-    private struct Told {
+    private struct Counted {
         var isFirst = true
         var ended: Set<OperationID> = []
         var copiedBytes = TermTotal()
@@ -39,10 +39,10 @@ struct OperationMetrics: Sendable {
     private let copiedRecords: Counter
     private let groupLoads: [Gauge]
     private let shardLoads: [Gauge]
-    private let told = Box()
+    private let counted = Box()
 
     private final class Box: Sendable {
-        let value = Mutex(Told())
+        let value = Mutex(Counted())
     }
 
     init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
@@ -113,20 +113,20 @@ struct OperationMetrics: Sendable {
         let reports = Array(controller.shards.copies.elements)
         copies.set(Int64(reports.count { !$0.isWhole }))
         copiesThrottled.set(Int64(reports.count { $0.isThrottled && !$0.isWhole }))
-        told.value.withLock { told in
-            count(operations.filter(\.isFinished), &told)
+        counted.value.withLock { counted in
+            count(operations.filter(\.isFinished), &counted)
             let copied = controller.shards.copied
-            copiedBytes.increment(by: told.copiedBytes.advance(to: copied.bytes, in: controller))
+            copiedBytes.increment(by: counted.copiedBytes.advance(to: copied.bytes, in: controller))
             copiedRecords.increment(
-                by: told.copiedRecords.advance(to: copied.records, in: controller))
+                by: counted.copiedRecords.advance(to: copied.records, in: controller))
         }
         rank(controller.loads.groups.elements.map(\.operations), groupLoads)
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)
     }
 
     /// Those that had ended before this process looked first are not counted.
-    private func count(_ finished: [OperationRecord], _ told: inout Told) {
-        for record in finished where !told.isFirst && !told.ended.contains(record.id) {
+    private func count(_ finished: [OperationRecord], _ counted: inout Counted) {
+        for record in finished where !counted.isFirst && !counted.ended.contains(record.id) {
             guard let kind = Self.kinds.firstIndex(of: record.kind),
                 let result = Self.results.firstIndex(of: record.step)
             else { continue }
@@ -136,8 +136,8 @@ struct OperationMetrics: Sendable {
                     .milliseconds(record.endedAt - record.startedAt))
             }
         }
-        told.ended = Set(finished.map(\.id))
-        told.isFirst = false
+        counted.ended = Set(finished.map(\.id))
+        counted.isFirst = false
     }
 
     private func rank(_ loads: [UInt64], _ gauges: [Gauge]) {

@@ -35,17 +35,17 @@ final class AlertInbox: Sendable {
             return .text("the request body is not an Alertmanager notification\n", status: 400)
         }
         let now = EventLoop.monotonicNow()
-        let hasRoom = waiting.withLock { waiting in
+        let fits = waiting.withLock { waiting in
             waiting = waiting.filter { now - $0.value.at <= Self.memory }
             guard waiting.count + notification.alerts.count <= Self.countMax else { return false }
             for alert in notification.alerts.map(Self.alert) { waiting[alert.name] = (alert, now) }
             return true
         }
-        return hasRoom
+        return fits
             ? .text("noted\n") : .text("too many alerts are queued; retry later\n", status: 503)
     }
 
-    func takeAll() -> [Alert] {
+    func drain() -> [Alert] {
         let now = EventLoop.monotonicNow()
         return waiting.withLock { waiting in
             defer { waiting.removeAll() }

@@ -11,7 +11,7 @@ import ReplicatedLog
 extension ControllerServerSettings {
     /// Nil when the metadata is not in etcd; throws when the settings contradict each other.
     static func etcd(
-        _ settings: Settings, _ place: MetadataStartAction, _ data: String, _ address: String,
+        _ settings: Settings, _ startAction: MetadataStartAction, _ data: String, _ address: String,
         _ adminAddress: String
     ) throws(DatabaseError) -> EtcdNode.Settings? {
         let endpoints = settings.list("etcd.endpoints")
@@ -32,7 +32,7 @@ extension ControllerServerSettings {
                 throw DatabaseError(.invalidRequest, "metadata = etcd needs etcd.endpoints")
             }
         }
-        switch place {
+        switch startAction {
         case .embedded: return nil
         case .etcd(let move):
             var own = try etcd(
@@ -114,8 +114,8 @@ extension ControllerServerSettings {
     ) throws(DatabaseError) -> String {
         let wanted = text.hasSuffix("/") ? String(text.dropLast()) : text
         for scheme in ["http://", "https://"] where wanted.hasPrefix(scheme) {
-            let place = wanted.dropFirst(scheme.count)
-            guard !place.isEmpty, !place.contains("/"), !place.contains("@") else { break }
+            let host = wanted.dropFirst(scheme.count)
+            guard !host.isEmpty, !host.contains("/"), !host.contains("@") else { break }
             guard !isSecure || scheme == "https://" else {
                 throw DatabaseError(
                     .invalidRequest,

@@ -24,7 +24,7 @@ struct ControllerServerSettings: Sendable {
     var checksTraffic = true
     var diskNoticePercent: UInt64?
     var core: ControllerSettings
-    var quorum: MetadataRaftNode.Settings
+    var metadataRaft: MetadataRaftNode.Settings
     /// Nil when the metadata is not in etcd.
     var etcd: EtcdNode.Settings?
     /// As the settings say, not as the last move does.
@@ -32,7 +32,7 @@ struct ControllerServerSettings: Sendable {
     var configuredEtcd: (endpoints: [String], prefix: String)
     /// What this controller keeps about moves, and where the metadata is by it.
     var files: MoveFiles
-    var place: MetadataStartAction
+    var startAction: MetadataStartAction
     /// What this controller would use of etcd at other endpoints, below another prefix.
     var etcdAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
     var rpcAddress: SocketAddress
@@ -129,14 +129,14 @@ extension ControllerServerSettings {
         guard peers.isEmpty || own != nil else {
             throw Self.refusePeers(settings, "does not name this controller, \(name)")
         }
-        quorum = MetadataRaftNode.Settings(
+        metadataRaft = MetadataRaftNode.Settings(
             name: name,
             address: try settings.address("announce.rpc")?.description ?? own?.address
                 ?? listening.description, peers: peers,
             directory: data + "/quorum", olderDirectory: data + "/metadata")
         // Where others reach it is also where its pages are.
-        keyring.addHosts(nil, try SocketAddress.parse(quorum.address))
-        let (address, admin) = (quorum.address, adminAddress)
+        keyring.addHosts(nil, try SocketAddress.parse(metadataRaft.address))
+        let (address, admin) = (metadataRaft.address, adminAddress)
         configured = settings.string("metadata") == "etcd" ? .etcd : .embedded
         let prefix = Self.etcdPrefix(settings, data)
         configuredEtcd = (settings.list("etcd.endpoints"), prefix.value)
@@ -144,9 +144,9 @@ extension ControllerServerSettings {
             [directory.warning, ownName.warning, prefix.warning].compactMap(\.self)
             + targets.warnings
         files = MoveFiles(data: data)
-        place = try files.place(
+        startAction = try files.place(
             configured: configured, prefix: configuredEtcd.prefix, name: name)
-        etcd = try Self.etcd(settings, place, data, address, admin)
+        etcd = try Self.etcd(settings, startAction, data, address, admin)
         if etcd != nil { core.recordBytesMax = Limits.etcdRecordBytesMax }
         etcdAt = { (endpoints, prefix) throws(DatabaseError) in
             do throws(DatabaseError) {
@@ -157,7 +157,7 @@ extension ControllerServerSettings {
                     ? DatabaseError(.invalidRequest, error.message) : error
             }
         }
-        if case .embedded = place { quorum.mayFound = false }
+        if case .embedded = startAction { metadataRaft.mayFound = false }
     }
 
     /// Under which the others know the controller whose directory this is; empty when it does not say, nil
@@ -171,19 +171,19 @@ extension ControllerServerSettings {
 
     /// The last move of the metadata that this controller knows of.
     var move: MetadataMove? {
-        switch place {
+        switch startAction {
         case .configured: nil
         case .etcd(let move), .embedded(let move, _): move
         }
     }
 
-    var form: MetadataBackendKind { etcd == nil ? .embedded : .etcd }
+    var backendKind: MetadataBackendKind { etcd == nil ? .embedded : .etcd }
 
     /// What to change in the settings, which name a place that the metadata has left; nil when they do not.
     var staleness: String? { MetadataStartAction.objection(to: configured, after: move) }
 
     /// Where others reach this controller.
-    var ownAddress: String { quorum.address }
+    var ownAddress: String { metadataRaft.address }
 
     private static func refusePeers(_ settings: Settings, _ why: String) -> DatabaseError {
         DatabaseError(.invalidRequest, "\(settings.origin("peers")): peers \(why)")

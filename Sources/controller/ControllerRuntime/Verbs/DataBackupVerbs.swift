@@ -37,7 +37,7 @@ struct DataBackupVerbs {
     }
 
     func listDataBackup(_ call: APICall<API.ListDataBackup>) throws(DatabaseError) {
-        let destination = try backups.requireData().place.store.description
+        let destination = try backups.requireData().destination.store.description
         try start(call) { (archive, progress) throws(DatabaseError) in
             DataBackupListView(
                 try archive.load { progress.set(done: $0, total: $1) }, destination: destination)
@@ -54,7 +54,7 @@ struct DataBackupVerbs {
             : try RecoveryPointParser.current.pastSequencer(call.request.at)
         let backup = try backups.requireData()
         let controller = try context.controller()
-        let archive = backup.place.archive(of: controller.cluster)
+        let archive = backup.destination.archive(of: controller.cluster)
         let (id, _) = try backup.jobs.add(call.context.verb)
         backup.change("keep-moment") { () throws(DatabaseError) -> JSONValue in
             var known = try archive.load()
@@ -86,7 +86,7 @@ struct DataBackupVerbs {
     ) throws(DatabaseError) where Request.Response == BackupJobView<View> {
         let backup = try backups.requireData()
         let controller = try context.controller()
-        let archive = backup.place.archive(of: controller.cluster)
+        let archive = backup.destination.archive(of: controller.cluster)
         let (id, progress) = try backup.jobs.add(call.context.verb)
         backup.threads.run("data-backup") { () throws(DatabaseError) in
             JSONValue(encoding: try work(archive, progress))

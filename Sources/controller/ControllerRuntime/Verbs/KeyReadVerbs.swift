@@ -36,7 +36,7 @@ struct KeyReadVerbs {
             liveTables: liveTables,
             includesStreamCounters: call.request.streamCounters == true)
         let begin = try backup.keyReads.open(
-            query, in: backup.place.archive(of: controller.cluster), for: call.caller.id
+            query, in: backup.destination.archive(of: controller.cluster), for: call.caller.id
         ) { permissions?.cover(.read, on: $0) ?? true }
         // Makes idle groups upload a watermark beyond the recovery point.
         watermarks.request(repeatedly: deletion != nil)
@@ -59,7 +59,7 @@ struct KeyReadVerbs {
     func nextKeyPage(_ call: APICall<API.NextKeyPage>) throws(DatabaseError) {
         let permissions = try keyPermissions(of: call.caller)
         call.succeed(
-            try backups.requireData().keyReads.takePage(for: call.caller.id) {
+            try backups.requireData().keyReads.popPage(for: call.caller.id) {
                 permissions?.cover(.read, on: $0) ?? true
             })
     }

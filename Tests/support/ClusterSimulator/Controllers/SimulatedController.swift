@@ -133,11 +133,11 @@ public final class SimulatedController {
 
     private func makeSettings(_ environment: DaemonEnvironment) throws -> ControllerServerSettings {
         var settings = try ControllerServerSettings(environment.settings)
-        settings.quorum.logStorage = SimulatedMetadataLog(file: logFile)
+        settings.metadataRaft.logStorage = SimulatedMetadataLog(file: logFile)
         if options.smallLimits {
-            settings.quorum.snapshotAfterBytes = 4 << 10
-            settings.quorum.tuning.retainedBytesMax = 512
-            settings.quorum.tuning.appendEntriesMax = 8
+            settings.metadataRaft.snapshotAfterBytes = 4 << 10
+            settings.metadataRaft.tuning.retainedBytesMax = 512
+            settings.metadataRaft.tuning.appendEntriesMax = 8
         }
         if options.shortDelays {
             settings.core.releaseAfter = .milliseconds(500)

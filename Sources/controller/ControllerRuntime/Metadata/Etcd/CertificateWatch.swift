@@ -40,7 +40,7 @@ final class CertificateWatch {
         self.log = log
         jobs = BackgroundJobs(loop)
         expiries = Expiries(files.count)
-        take(Self.read(files))
+        record(Self.read(files))
         let expiries = expiries
         registry.collector(
             "kv_tls_certificate_expiry_timestamp_seconds", .gauge,
@@ -70,11 +70,11 @@ final class CertificateWatch {
             Self.read(files)
         } _: { [unowned self] result in
             isReading = false
-            if case .success(let values) = result { take(values) }
+            if case .success(let values) = result { record(values) }
         }
     }
 
-    private func take(_ values: [Int64]) {
+    private func record(_ values: [Int64]) {
         for (index, file) in files.enumerated() where values[index] == 0 {
             log.warning(
                 "no certificate can be read",

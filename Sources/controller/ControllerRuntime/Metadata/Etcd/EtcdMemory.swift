@@ -12,7 +12,7 @@ import SystemdSupport
 ///
 /// Revisions outlive every move of the metadata, so a lower one below the same prefix is an older state.
 final class EtcdMemory {
-    struct Note: Hashable, Sendable {
+    struct Record: Hashable, Sendable {
         var cluster: UInt64
         var revision: Revision
         var prefix: String
@@ -27,7 +27,7 @@ final class EtcdMemory {
     private let jobs: BackgroundJobs
     private var isWriting = false
     private var writtenAt: Instant?
-    private(set) var note: Note?
+    private(set) var saved: Record?
 
     init(
         directory: String, prefix: String, loop: EventLoop, log: ComponentLog
@@ -37,25 +37,25 @@ final class EtcdMemory {
         self.log = log
         jobs = BackgroundJobs(loop)
         if let bytes = try DurableFile.read(path) {
-            guard let read = Note(String(decoding: bytes, as: UTF8.self)) else {
+            guard let read = Record(String(decoding: bytes, as: UTF8.self)) else {
                 throw DatabaseError(.storageFailed, "\(path) cannot be read")
             }
-            note = read.prefix == prefix ? read : nil
+            saved = read.prefix == prefix ? read : nil
         }
     }
 
     /// Below which this controller found its metadata; nil when it has seen none.
     static func knownPrefix(in directory: String) -> String? {
         let bytes = try? DurableFile.read(directory + "/seen")
-        return bytes.flatMap { Note(String(decoding: $0, as: UTF8.self)) }?.prefix
+        return bytes.flatMap { Record(String(decoding: $0, as: UTF8.self)) }?.prefix
     }
 
     /// Notes what there is at the end; nil: what was noted stays.
     func close(_ last: (cluster: UInt64, revision: Revision)?) {
         jobs.close()
         guard let last, last.cluster != 0 else { return }
-        let new = Note(cluster: last.cluster, revision: last.revision, prefix: prefix)
-        if new != note { try? DurableFile.replace(path, with: new.encode()) }
+        let new = Record(cluster: last.cluster, revision: last.revision, prefix: prefix)
+        if new != saved { try? DurableFile.replace(path, with: new.encode()) }
     }
 
     /// Whether it is time for `see`.
@@ -66,25 +66,25 @@ final class EtcdMemory {
 
     /// Why what etcd holds cannot follow what was seen; nil when it can.
     func objection(cluster: UInt64, revision: Revision) -> String? {
-        guard let note, note.cluster != 0 else { return nil }
+        guard let saved, saved.cluster != 0 else { return nil }
         let before =
-            "it previously held cluster \(hex(note.cluster)) at revision \(note.revision.rawValue)"
+            "it previously held cluster \(hex(saved.cluster)) at revision \(saved.revision.rawValue)"
         if revision == .none || cluster == 0 {
             return "the metadata in etcd under the prefix \(prefix) is gone: \(before)"
         }
-        if cluster != note.cluster {
+        if cluster != saved.cluster {
             return "etcd holds cluster \(hex(cluster)) under the prefix \(prefix): \(before)"
         }
-        guard revision < note.revision else { return nil }
+        guard revision < saved.revision else { return nil }
         return
             "the metadata in etcd under the prefix \(prefix) is at revision "
             + "\(revision.rawValue): \(before); was an older backup of etcd restored?"
     }
 
     /// Notes what is there now.
-    func see(cluster: UInt64, revision: Revision, now: Instant) {
-        let new = Note(cluster: cluster, revision: revision, prefix: prefix)
-        guard cluster != 0, new != note else { return }
+    func record(cluster: UInt64, revision: Revision, now: Instant) {
+        let new = Record(cluster: cluster, revision: revision, prefix: prefix)
+        guard cluster != 0, new != saved else { return }
         writtenAt = now
         isWriting = true
         let (path, bytes) = (path, new.encode())
@@ -93,7 +93,7 @@ final class EtcdMemory {
         } _: { [unowned self] result in
             isWriting = false
             switch result {
-            case .success: note = new
+            case .success: saved = new
             case .failure(let error):
                 log.warning(
                     "cannot save the last seen etcd revision to the data directory",
@@ -104,7 +104,7 @@ final class EtcdMemory {
     }
 }
 
-extension EtcdMemory.Note {
+extension EtcdMemory.Record {
     fileprivate init?(_ text: String) {
         let words = text.split(separator: " ", maxSplits: 2)
         guard words.count == 3, let cluster = UInt64(hex: String(words[0]), count: 16),

@@ -31,7 +31,7 @@ final class EtcdNode: MetadataBackend {
     private static let tickInterval = Nanoseconds.milliseconds(100)
     private static let beatInterval = Nanoseconds.milliseconds(500)
     /// Between two looks at what stands below the prefix, while that is not what it should be.
-    private static let lookInterval = Nanoseconds.milliseconds(500)
+    private static let inspectionInterval = Nanoseconds.milliseconds(500)
 
     private let settings: Settings
     private let loop: EventLoop
@@ -53,17 +53,17 @@ final class EtcdNode: MetadataBackend {
     /// In which it was deposed, though its session does not know yet.
     private var lostIn: UInt64 = 0
     private var outageSince: Instant?
-    private var said = ""
-    private var isLossSaid = false
+    private var loggedDuplicateName = ""
+    private var isLossLogged = false
     private var isClosed = false
     private let transfer: EtcdTransfer
     private let jobs: BackgroundJobs
     /// What stands below the prefix is metadata, or may become it.
     private var isValid = false
-    private var isLooking = false
+    private var isInspecting = false
     /// What stands there is of no newer program, as far as etcd answers: this one may put its session there.
-    private var hasLooked = false
-    private var lookAt = Instant.origin
+    private var hasInspected = false
+    private var inspectAt = Instant.origin
     /// What a move brings is not read before it counts.
     private var isOpen: Bool { isValid || settings.move == nil }
     /// Why it is not valid, as far as it was seen.
@@ -169,10 +169,10 @@ final class EtcdNode: MetadataBackend {
             if isOpen { store.tick(now: loop.now) }
             turn()
             if memory.isDue(loop.now), isRecognized, store.failure == nil {
-                memory.see(cluster: cluster, revision: store.state.revision, now: loop.now)
+                memory.record(cluster: cluster, revision: store.state.revision, now: loop.now)
             }
         }
-        lookAround()
+        inspectPrefix()
         turn()
     }
 
@@ -186,15 +186,15 @@ final class EtcdNode: MetadataBackend {
         session.flush(now: loop.now)
         store.expect(sequence: session.sequence)
         if isOpen { store.flush() }
-        if hasLooked, loop.now >= beatAt, !session.isBeating {
+        if hasInspected, loop.now >= beatAt, !session.isBeating {
             beatAt = loop.now + Self.beatInterval
             session.beat(
                 now: loop.now, known: store.sequence,
                 campaigns: isValid && isRecognized && store.outage == nil && store.failure == nil)
         }
         if session.isBehind { store.doubt() }
-        if !isValid || store.outage != nil { lookAround() }
-        look()
+        if !isValid || store.outage != nil { inspectPrefix() }
+        checkLeadership()
     }
 
     private func storeChanged() {
@@ -202,10 +202,10 @@ final class EtcdNode: MetadataBackend {
             if failure.code == .refused {
                 // The metadata has left: where to stands in etcd.
                 isValid = false
-                return lookAround()
+                return inspectPrefix()
             }
             guard store.isHistoryLost else { return onFailure(failure) }
-            sayLoss(failure)
+            logLoss(failure)
         }
         if store.isLoaded { recognize() }
         // Whoever acted is gone: no need to wait for the next beat.
@@ -226,9 +226,9 @@ final class EtcdNode: MetadataBackend {
     }
 
     /// The process stays, to say so: whatever it decided now would contradict what nodes know.
-    private func sayLoss(_ failure: DatabaseError) {
-        guard !isLossSaid else { return }
-        isLossSaid = true
+    private func logLoss(_ failure: DatabaseError) {
+        guard !isLossLogged else { return }
+        isLossLogged = true
         log.error(
             "controller halted: etcd no longer holds the expected metadata; nodes and routers keep serving",
             [LogField("reason", failure.message), LogField("runbook", "KVMetadataWentBack")])
@@ -237,11 +237,11 @@ final class EtcdNode: MetadataBackend {
     // MARK: Acting
 
     /// Sees whether this controller may act, and says what there is to say.
-    private func look() {
+    private func checkLeadership() {
         rememberLease()
-        sayOutage()
-        if session.isNameTaken, said != settings.name {
-            said = settings.name
+        logOutage()
+        if session.isNameTaken, loggedDuplicateName != settings.name {
+            loggedDuplicateName = settings.name
             log.warning(
                 "waiting: another controller of this name has a session in etcd",
                 [LogField("controller", settings.name)])
@@ -269,7 +269,7 @@ final class EtcdNode: MetadataBackend {
         onChange()
     }
 
-    private func sayOutage() {
+    private func logOutage() {
         if let outage, outageSince == nil {
             outageSince = loop.now
             log.error(
@@ -288,10 +288,10 @@ final class EtcdNode: MetadataBackend {
     // MARK: Moves
 
     /// Sees what stands below the prefix: completes what a move brought here, and follows one that led away.
-    private func lookAround() {
-        guard !isLooking, !isClosed, loop.now >= lookAt else { return }
-        isLooking = true
-        lookAt = loop.now + Self.lookInterval
+    private func inspectPrefix() {
+        guard !isInspecting, !isClosed, loop.now >= inspectAt else { return }
+        isInspecting = true
+        inspectAt = loop.now + Self.inspectionInterval
         let expected = settings.move
         jobs.run("etcd-look") { [transfer] () throws(DatabaseError) in
             var found = try transfer.look()
@@ -301,13 +301,13 @@ final class EtcdNode: MetadataBackend {
             }
             return found
         } _: { [unowned self] result in
-            isLooking = false
+            isInspecting = false
             guard !isClosed else { return }
             // Of a newer program: nothing is to be changed there.
             if case .failure(let error) = result, error.code == .invalidRequest {
                 return onFailure(error)
             }
-            hasLooked = true
+            hasInspected = true
             switch result {
             // The store says so too.
             case .failure(let error) where error.code == .unavailable: return

@@ -24,7 +24,7 @@ final class MigrationParticipant {
 
     var follower: MigrationFollower {
         MigrationFollower(
-            backend: settings.form, cluster: core.backend.cluster, state: core.backend.state,
+            backend: settings.backendKind, cluster: core.backend.cluster, state: core.backend.state,
             lastMove: settings.move)
     }
 

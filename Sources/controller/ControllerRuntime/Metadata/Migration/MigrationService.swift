@@ -96,7 +96,7 @@ final class MigrationService: MigrationRunnerDelegate {
     private func backendView() -> HomeView {
         let move = following?.move ?? settings.move
         return HomeView(
-            name: core.name, form: "\(settings.form)",
+            name: core.name, form: "\(settings.backendKind)",
             configured: "\(settings.configured)", acting: core.isActing,
             obstacle: core.backend.obstacle,
             cluster: hex(core.backend.cluster),
@@ -109,7 +109,7 @@ final class MigrationService: MigrationRunnerDelegate {
     func migrate(_ call: APICall<API.MigrateMetadata>) throws(DatabaseError) {
         let arguments = call.request
         let to = try backendKind(arguments.to)
-        guard to != settings.form else {
+        guard to != settings.backendKind else {
             throw DatabaseError(
                 .refused,
                 "nothing to migrate: the metadata backend is already "
@@ -146,7 +146,7 @@ final class MigrationService: MigrationRunnerDelegate {
             let state = core.backend.state
             call.succeed(
                 MigrationPlanView(
-                    id: hex(started.migration.id), from: "\(settings.form)", to: "\(to)",
+                    id: hex(started.migration.id), from: "\(settings.backendKind)", to: "\(to)",
                     endpoints: endpoints, prefix: prefix, records: state?.records.count ?? 0,
                     revision: state?.revision.rawValue ?? 0,
                     controllers: started.migration.participants.map(\.name),
@@ -258,7 +258,7 @@ final class MigrationService: MigrationRunnerDelegate {
         guard core.loop.now - since >= Self.leaderPatience else { return }
         leaderlessSince = core.loop.now
         let members = metadataRaft.replica?.image.roster.members.map { ($0.name, $0.address) }
-        let others = members ?? settings.quorum.peers.map { ($0.name, $0.address) }
+        let others = members ?? settings.metadataRaft.peers.map { ($0.name, $0.address) }
         for (name, address) in others where name != core.name {
             peers.send(
                 API.ShowMetadataBackend(), to: address, timeout: .seconds(2)
@@ -273,7 +273,8 @@ final class MigrationService: MigrationRunnerDelegate {
 
     /// Handles the report of another controller that the metadata was migrated.
     private func learn(_ move: MetadataMove) {
-        guard core.backend.leader == nil, core.backend.leadership == nil, move.to != settings.form
+        guard core.backend.leader == nil, core.backend.leadership == nil,
+            move.to != settings.backendKind
         else { return }
         if core.backend.metadata == nil, !hasWarned,
             let objection = MetadataStartAction.objection(to: settings.configured, after: move)

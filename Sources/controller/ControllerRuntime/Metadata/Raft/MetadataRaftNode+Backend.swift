@@ -26,14 +26,14 @@ extension MetadataRaftNode: MetadataBackend {
     func isAlone(at now: Instant) -> Bool { replica?.isAlone(at: now) ?? false }
 
     var leader: (name: String, address: String)? {
-        guard replica?.isLeader != true || lackOfRoom == nil else { return nil }
+        guard replica?.isLeader != true || resourceShortage == nil else { return nil }
         return leadingMember.map { ($0.name, $0.address) }
     }
 
     var obstacle: String? {
-        guard replica == nil else { return lackOfRoom?.message }
+        guard replica == nil else { return resourceShortage?.message }
         return "it is not a member of the controllers yet"
-            + (saidWaiting.isEmpty ? "" : ": \(saidWaiting)")
+            + (waitReason.isEmpty ? "" : ": \(waitReason)")
     }
 
     /// This controller's copy is the store.

@@ -27,7 +27,7 @@ extension MetadataRaftNode {
             guard case .success(let bytes) = result else {
                 return sent(to: target, position, false)
             }
-            let sender = ImageSender(
+            let sender = MetadataSnapshotSender(
                 from: identity.replica, to: target, position: position, bytes: bytes,
                 snapshot: Host.randomSeed(), now: loop.now)
             senders.append(sender)
@@ -35,7 +35,7 @@ extension MetadataRaftNode {
                 "sending a metadata snapshot",
                 [LogField("to", target), LogField("bytes", bytes.count)])
             if let link = links[target], link.isIntroduced {
-                sender.pump(link)
+                sender.sendChunks(link)
             } else {
                 end(sender, false)
             }
@@ -49,9 +49,9 @@ extension MetadataRaftNode {
         guard !isInstalling else { return }
         if receiver == nil || receiver?.snapshot != chunk.snapshot {
             guard chunk.offset == 0 else { return }
-            receiver = ImageReceiver(chunk)
+            receiver = MetadataSnapshotReceiver(chunk)
         }
-        guard let next = receiver?.take(chunk), let identity else { return }
+        guard let next = receiver?.append(chunk), let identity else { return }
         let ack = MetadataChunkAck(
             receiver: identity.replica, snapshot: chunk.snapshot, next: next)
         links[sender]?.send(.snapshotAck) { ack.encode(into: &$0) }
@@ -60,7 +60,7 @@ extension MetadataRaftNode {
         install(whole)
     }
 
-    private func install(_ whole: ImageReceiver) {
+    private func install(_ whole: MetadataSnapshotReceiver) {
         isInstalling = true
         let bytes = whole.bytes
         let now = loop.now
@@ -105,11 +105,11 @@ extension MetadataRaftNode {
         if sender.isDone {
             end(sender, true)
         } else if let link = links[replica] {
-            sender.pump(link)
+            sender.sendChunks(link)
         }
     }
 
-    func end(_ sender: ImageSender, _ succeeded: Bool) {
+    func end(_ sender: MetadataSnapshotSender, _ succeeded: Bool) {
         guard senders.contains(where: { $0 === sender }) else { return }
         senders.removeAll { $0 === sender }
         sent(to: sender.target, sender.position, succeeded)

@@ -85,16 +85,16 @@ final class MetadataRaftNode {
     private var heard: [ControllerIntroduction.Place] = []
     private var rosterSeen = ControllerRoster()
     private var strays: [Stray] = []
-    var senders: [ImageSender] = []
+    var senders: [MetadataSnapshotSender] = []
     /// Whose image is being made. For look-up only.
     var encoding: Set<ReplicaID> = []
-    var receiver: ImageReceiver?
+    var receiver: MetadataSnapshotReceiver?
     /// Takes no snapshot of the leader's now.
     var isInstalling = false
     var isChanged = false
     private var isClosed = false
     /// What it waits for to become a member; empty before it knows.
-    private(set) var saidWaiting = ""
+    private(set) var waitReason = ""
     /// After so long without an introduction it counts as gone.
     private static let strayPatience = Nanoseconds.seconds(10)
     /// Whom a first introduction did not reach (it was empty then) is tried again.
@@ -129,7 +129,7 @@ final class MetadataRaftNode {
         if let known {
             try open(known)
         } else if !settings.mayFound {
-            sayOnce("waiting to be admitted by the existing controllers")
+            logOnce("waiting to be admitted by the existing controllers")
         } else if settings.peers.allSatisfy({ $0.name == settings.name }) {
             try found(Host.randomSeed())
         } else if isFounder {
@@ -247,19 +247,19 @@ final class MetadataRaftNode {
         guard store == nil, isFounder, settings.mayFound else { return }
         for peer in settings.peers where peer.name != settings.name {
             guard let hello = links.links.first(where: { $0.place.name == peer.name })?.peer else {
-                return sayOnce(
+                return logOnce(
                     "waiting for \(peer.name) at \(peer.address) to bootstrap the metadata group")
             }
             guard hello.role == .controller, hello.name == peer.name else {
-                return sayOnce("\(peer.address) is \(hello.name), not \(peer.name)")
+                return logOnce("\(peer.address) is \(hello.name), not \(peer.name)")
             }
             guard hello.node != .none || hello.cluster == 0 else {
-                return sayOnce(
+                return logOnce(
                     "\(peer.name) keeps the metadata of a cluster in etcd: to join it, set "
                         + "metadata = etcd and etcd.endpoints to the same value, and no peers")
             }
             guard hello.node == .none else {
-                return sayOnce(
+                return logOnce(
                     "\(peer.name) already belongs to a metadata group: waiting to be added; see: kvctl controller add"
                 )
             }
@@ -272,9 +272,9 @@ final class MetadataRaftNode {
         }
     }
 
-    private func sayOnce(_ text: String) {
-        guard text != saidWaiting else { return }
-        saidWaiting = text
+    private func logOnce(_ text: String) {
+        guard text != waitReason else { return }
+        waitReason = text
         log.notice(text)
     }
 
@@ -368,11 +368,11 @@ final class MetadataRaftNode {
 
     /// Why this controller stores nothing: its disk is full, or it has no descriptor left. It passes by itself. One
     /// that leads all the same is needed for a majority.
-    var lackOfRoom: DatabaseError? {
+    var resourceShortage: DatabaseError? {
         replica?.stands(at: loop.now) == true ? replicated?.pace.obstacle : nil
     }
 
-    private func lookAtLog() {
+    private func checkLog() {
         if let warning = replicated?.takeWarning() { log.warning(warning) }
         let pace = replicated?.pace
         // A log looks for its files when it writes.
@@ -400,7 +400,7 @@ final class MetadataRaftNode {
     private func tick() {
         guard let store else { return maybeFound() }
         store.handle(.replication(.tick))
-        lookAtLog()
+        checkLog()
         maybeWriteSnapshot()
         for sender in senders where sender.isSilent(at: loop.now) { end(sender, false) }
         guard loop.now - introducedAt >= Self.introductionInterval else { return }
@@ -557,7 +557,7 @@ final class MetadataRaftNode {
                 "wrong peer address: this is controller \(settings.name), not \(target.name)")
         }
         guard introduction.mayAdopt else {
-            return sayOnce(
+            return logOnce(
                 "\(settings.name) is registered as metadata replica \(target.replica), whose "
                     + "data is not in this directory: waiting to be admitted; after a lost disk: "
                     + Shell.kvctl("controller remove", settings.name)

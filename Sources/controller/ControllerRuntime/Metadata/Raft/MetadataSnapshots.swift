@@ -6,7 +6,7 @@ import ReplicationCore
 import WireProtocol
 
 /// Sends one snapshot to one controller, a few chunks ahead of its acknowledgements.
-final class ImageSender {
+final class MetadataSnapshotSender {
     static let silenceMax = Nanoseconds.seconds(10)
 
     let target: ReplicaID
@@ -33,7 +33,7 @@ final class ImageSender {
     var isDone: Bool { acknowledged == UInt64(bytes.count) }
     func isSilent(at now: Instant) -> Bool { now - lastHeard > Self.silenceMax }
 
-    func pump(_ link: MetadataRaftLink) {
+    func sendChunks(_ link: MetadataRaftLink) {
         let window = UInt64(MetadataChunk.window * MetadataChunk.byteCount)
         while sent < UInt64(bytes.count), sent - acknowledged < window {
             let end = min(bytes.count, Int(sent) + MetadataChunk.byteCount)
@@ -52,7 +52,7 @@ final class ImageSender {
 }
 
 /// Puts one snapshot together.
-struct ImageReceiver {
+struct MetadataSnapshotReceiver {
     let sender: ReplicaID
     let snapshot: UInt64
     private(set) var bytes: Bytes = []
@@ -67,7 +67,7 @@ struct ImageReceiver {
     var isComplete: Bool { UInt64(bytes.count) == total }
 
     /// Takes the chunk when it is the next one; returns where the next one starts.
-    mutating func take(_ chunk: MetadataChunk) -> UInt64 {
+    mutating func append(_ chunk: MetadataChunk) -> UInt64 {
         if chunk.offset == UInt64(bytes.count), chunk.total == total,
             UInt64(bytes.count + chunk.bytes.count) <= total
         {
