@@ -11,7 +11,7 @@ import SystemdSupport
 import Trust
 
 public enum ControllerMain {
-    /// Beside those that every daemon has.
+    /// These are in addition to the settings that every daemon has.
     static let settings: [Setting] =
         ownSettings + CommonSettings.dataBackup + KeyringSettings.controllerDeclarations
         + KeyringSettings.declarations(directory: "`security` in the data directory")
@@ -139,7 +139,7 @@ public enum ControllerMain {
         let backupMetrics = BackupMetrics(daemon.metrics)
         do throws(DatabaseError) {
             let own = try ControllerServerSettings(daemon.settings)
-            // Before anything is touched: it may be of a newer program.
+            // The metadata may be from a newer release, so this is checked before anything is changed.
             if let etcd = own.etcd {
                 try EtcdTransfer.refuseNewer(etcd.etcd)
             } else {

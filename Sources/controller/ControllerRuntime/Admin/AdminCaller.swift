@@ -1,4 +1,4 @@
-// Who uses the verbs, whichever way it came.
+// The callers of admin verbs, over any transport.
 
 import ControllerCore
 import KVBase
@@ -7,16 +7,16 @@ import WireProtocol
 
 /// An operator's tool on its connection, or an HTTP request.
 protocol AdminCaller: AnyObject {
-    /// By which answers that come later find back.
+    /// Identifies the caller when its response is ready.
     var id: ConnectionID { get }
     var principal: Principal { get }
-    /// As it calls itself.
+    /// The name that the caller gives itself, which is not verified.
     var name: String { get }
     var address: SocketAddress { get }
-    /// Requests that the core has taken and not answered.
+    /// The number of its requests that are pending in the core.
     var requestsWaiting: Int { get set }
 
-    /// `token`: what the caller calls its request.
+    /// `token` is the caller's own ID for the request.
     func answer(_ token: UInt32, _ json: Bytes)
 }
 
@@ -44,7 +44,7 @@ extension ControllerSession: AdminCaller {
     var name: String { connection.peer?.name ?? "" }
     var address: SocketAddress { connection.remoteAddress }
 
-    /// What does not fit a frame goes in pieces, to tools that know them.
+    /// A response that does not fit one frame is sent in pieces, if the tool supports that.
     func answer(_ token: UInt32, _ json: Bytes) {
         let knowsPieces =
             connection.peer.map {

@@ -6,7 +6,7 @@ import RecordFiles
 import ValueCore
 
 struct ArchivedCollection {
-    /// Of the elements that one step reads, besides `CollectionWrites.chunkElementsMax`.
+    /// One step reads at most this many bytes of elements, and at most `CollectionWrites.chunkElementsMax` elements.
     private static let stepBytes = 256 << 10
 
     let key: Bytes

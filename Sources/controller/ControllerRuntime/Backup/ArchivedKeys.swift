@@ -40,9 +40,9 @@ struct ArchivedKeys {
         var tables: [Table]
     }
 
-    /// Of records per read, and of lines per page.
+    /// This limits both the records of one read and the lines of one page.
     private static let batchBytes = 256 << 10
-    /// Of the pages that are in memory: those of many collections, and those of one.
+    /// These limit the pages in memory: the first if they belong to many collections, the second if to one.
     private static let sharedPagesBytesMax = 64 << 20
     private static let ownPagesBytesMax = 512 << 20
 

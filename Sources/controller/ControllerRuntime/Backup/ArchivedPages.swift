@@ -7,7 +7,7 @@ import ValueCore
 
 /// A backup can be read only in key order, whereas a collection's tree visits its pages in any order.
 final class ArchivedPages: RecordStore {
-    /// Of a dictionary entry and an array, roughly.
+    /// This is roughly the size of a dictionary entry and an array.
     private static let overheadBytes = 80
 
     let now: Timestamp

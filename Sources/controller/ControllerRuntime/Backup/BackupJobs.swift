@@ -1,5 +1,4 @@
-// Work on the backup that operators ask for and that takes its time: a tool starts a job and asks for
-// it until it has ended.
+// Long-running backup work that operators request. A tool starts a job and polls it until it has ended.
 
 import AdminAPI
 import EventLoop
@@ -27,7 +26,7 @@ final class JobProgress: Sendable {
     func stop() { state.withLock { $0.isStopped = true } }
 }
 
-/// The newest jobs. On the loop's thread.
+/// Holds the newest jobs and their results. Confined to the event loop thread.
 final class BackupJobs {
     private struct Job {
         var id: UInt64

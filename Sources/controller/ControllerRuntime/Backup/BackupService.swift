@@ -1,5 +1,4 @@
-// Keeps the backup of the metadata up to date, on a thread of its own: whatever the destination does,
-// the controller's loop is not delayed.
+// Keeps the metadata backup up to date on its own thread, so that a slow destination never delays the event loop.
 
 import DataBackup
 import EventLoop
@@ -12,15 +11,15 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// The loop feeds it with events while the controller acts; it asks the loop for a watch and for
-/// snapshots.
+/// Writes the metadata backup. The loop feeds it events while the controller is active, and it asks the loop for a
+/// watch and for snapshots.
 final class BackupService: Sendable {
-    /// From the thread to the loop. `session` is that of the `begin` it belongs to.
+    /// A message from the thread to the loop. `session` is the number that `begin` returned.
     enum Request: Sendable {
-        /// Events from this revision on; nil: none before a snapshot.
+        /// Requests the events from this revision on, or, if it is nil, only those after the next snapshot.
         case watch(session: UInt64, from: Revision?)
         case snapshot(session: UInt64)
-        /// What `force` was called for has ended.
+        /// The work that `force` requested has ended.
         case forced(job: UInt64, DatabaseError?)
     }
 
@@ -28,7 +27,7 @@ final class BackupService: Sendable {
     struct Status: Sendable {
         var isRunning = false
         var writer = BackupWriter.Status()
-        /// The oldest change that is not in the backup came then; nil: it holds everything.
+        /// When the oldest change that the backup lacks arrived; nil if it lacks none.
         var behindSince: Instant?
         /// In milliseconds since 1970.
         var lastSuccess: UInt64 = 0
@@ -43,15 +42,15 @@ final class BackupService: Sendable {
 
     private struct Inbox {
         var session: UInt64 = 0
-        /// Nil while this controller does not act.
+        /// Nil on a standby.
         var cluster: UInt64?
         var events: [BackupEvent] = []
-        /// When the first of them came.
+        /// When the first of the events arrived.
         var since: Instant?
         var changeCount = 0
-        /// Events before this revision were dropped since the thread looked.
+        /// Events before this revision were dropped since the thread last read the inbox.
         var lostBefore: Revision?
-        /// The last events of the session before, which the thread had not taken when it ended.
+        /// The last events of the previous session, which the thread had not read when that session ended.
         var rest: (session: UInt64, events: [BackupEvent]) = (0, [])
         var refusal: DatabaseError?
         var snapshot: (@Sendable () -> MetadataSnapshot)?
@@ -59,14 +58,14 @@ final class BackupService: Sendable {
         var isClosing = false
     }
 
-    /// Changes that wait for the thread; beyond it they are dropped, and a snapshot closes the gap.
+    /// If more changes wait for the thread, they are dropped and a snapshot closes the gap.
     private static let changesMax = 100_000
     /// A change waits this long for others to be stored with it: the greater part of the recovery
     /// point of 1 s.
     private static let gatherTime = Nanoseconds.milliseconds(400)
     private static let retryPauseMin = Nanoseconds.milliseconds(250)
     private static let retryPauseMax = Nanoseconds.seconds(15)
-    /// Between two looks whether the destination still holds what was stored there.
+    /// The time between two checks that the destination still holds what was stored there.
     private static let checkInterval = Nanoseconds.seconds(30)
 
     /// A new cluster finalizes its format version within this time, so a shorter wait is no failure.
@@ -106,7 +105,7 @@ final class BackupService: Sendable {
 
     var status: Status { published.withLock { $0 } }
 
-    /// Of the snapshot that is being stored; nil when none is.
+    /// Nil unless a snapshot is being stored.
     var progress: BackupProgress? { storing.withLock { $0 } }
 
     /// Changes take effect with whatever the thread does next.
@@ -121,7 +120,7 @@ final class BackupService: Sendable {
         }
     }
 
-    /// This controller acts. Answers the session's number.
+    /// Starts a session when this controller becomes active, and returns its number.
     func begin(cluster: UInt64) -> UInt64 {
         metrics.keeping.isOn = true
         return send { inbox in
@@ -132,7 +131,7 @@ final class BackupService: Sendable {
         }
     }
 
-    /// It acts no more. What waits is still stored, if that succeeds at once.
+    /// Ends the session. Pending events are still stored, if the first attempt succeeds.
     func end() {
         metrics.keeping.isOn = false
         send { inbox in
@@ -156,7 +155,7 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Events before `revision`, from which on they come now, cannot be had any more.
+    /// Reports that the events before `revision` are no longer available.
     func loseEvents(before revision: Revision) {
         send { inbox in
             inbox.events = []
@@ -168,7 +167,7 @@ final class BackupService: Sendable {
     /// The backup cannot be continued by this cluster.
     func refuse(_ error: DatabaseError) { send { $0.refusal = error } }
 
-    /// The answer to a wish for a snapshot; `make` is called on the thread.
+    /// Responds to a request for a snapshot. `make` is called on the backup's thread.
     func supply(snapshot make: @escaping @Sendable () -> MetadataSnapshot) {
         send { $0.snapshot = make }
     }
@@ -204,15 +203,15 @@ final class BackupService: Sendable {
         var snapshot: (@Sendable () -> MetadataSnapshot)?
         var refusal: DatabaseError?
         var forced: [UInt64] = []
-        /// To be told when the status that they led to is published.
+        /// These are reported once the status that reflects them is published.
         var ended: [(job: UInt64, error: DatabaseError?)] = []
         var behindSince: Instant?
         var checkAt = Instant.origin
-        /// What was stored and is not there any more; nil when all is.
+        /// Describes stored objects that have disappeared; nil if none have.
         var loss: String?
-        /// What a new snapshot makes surplus is to be looked for.
+        /// A new snapshot may have made older objects obsolete.
         var isPruningDue = false
-        /// After a failure nothing is tried before.
+        /// After a failure, nothing is tried before this time.
         var retryAt: Instant?
         var retryPause = BackupService.retryPauseMin
         var lastSuccess: UInt64 = 0
@@ -223,8 +222,8 @@ final class BackupService: Sendable {
         var objects: UInt64 = 0
     }
 
-    /// In milliseconds since 1970: for what is stored, and how old that is. What is due here goes by the clock that
-    /// nobody sets, or a backup would stand still for as long as a clock was set back.
+    /// Milliseconds since 1970, used only to date what is stored. Schedules use the monotonic clock, or the backup
+    /// would stall after the wall clock was set back.
     private static var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }
 
     private func run() {
@@ -251,7 +250,7 @@ final class BackupService: Sendable {
         work.forced = []
     }
 
-    /// Takes over what the loop has told; false at the end.
+    /// Moves the inbox into `work`. Returns false when the service is closing.
     private func receive(_ work: inout Work) -> Bool {
         let received = inbox.withLock { inbox in
             let received = inbox
@@ -288,14 +287,14 @@ final class BackupService: Sendable {
         return true
     }
 
-    /// Stores what a session that has ended left. Whoever acts next stores what this does not.
+    /// Stores the last events of a session that has ended. If that fails, the next active controller stores them.
     private func finish(_ work: inout Work, _ rest: (session: UInt64, events: [BackupEvent])) {
         guard rest.session == work.session, work.problem == nil, work.refusal == nil else { return }
         for event in rest.events { work.writer?.append(event) }
         try? work.writer?.flush()
     }
 
-    /// Does what is due; after a failure nothing for a while.
+    /// Does the work that is due, and backs off after a failure.
     private func attempt(_ work: inout Work) {
         do throws(DatabaseError) {
             try proceed(&work, now: EventLoop.monotonicNow())
@@ -323,8 +322,8 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Nothing hangs on it: what may not be deleted or cannot be put together stays as it is, and
-    /// is tried again when the next snapshot is due.
+    /// A failure is harmless: objects that cannot be deleted or merged stay, and are tried again with the next
+    /// snapshot.
     private func prune(_ work: inout Work) {
         let now = Self.wallClock
         do throws(DatabaseError) {
@@ -404,7 +403,7 @@ final class BackupService: Sendable {
     }
 
     private func post(_ request: Request) {
-        // Full only while the loop stands still for long, or when it has ended.
+        // The mailbox is full only if the loop has stalled or ended.
         while !mailbox.post(request), !inbox.withLock({ $0.isClosing }) { usleep(10_000) }
     }
 

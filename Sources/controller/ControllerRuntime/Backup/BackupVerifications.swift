@@ -4,8 +4,8 @@ import ControllerCore
 import EventLoop
 import KVBase
 
-/// One after the other on threads of their own: a long one delays no list. The newest can be asked for how far it is, and for
-/// its result. On the loop's thread.
+/// Runs verifications serially on their own queue, so that a long one delays no listing. It keeps the progress and
+/// result of the newest one. Confined to the event loop thread.
 final class BackupVerifications<View: Encodable & Sendable> {
     typealias Found = (view: View, outcome: Result<String, DatabaseError>)
 
@@ -16,7 +16,7 @@ final class BackupVerifications<View: Encodable & Sendable> {
     private var job = JobProgress()
     private var result: View?
 
-    /// `name`: of the threads. `note`: takes what each of them found.
+    /// `name` names the threads. `record` receives the result of each verification.
     init(_ name: String, _ loop: EventLoop, record: @escaping (View) -> Void) {
         self.name = name
         self.record = record
@@ -39,19 +39,19 @@ final class BackupVerifications<View: Encodable & Sendable> {
             case .success(let found):
                 record(found.view)
                 if operation == id { result = found.view }
-            // Cancelled, or the next controller to act asks for it again; that may be this one.
+            // It was cancelled, or the next active controller, which may be this one, requests it again.
             case .failure(let error): guard error.code != .notLeader else { return }
             }
             ended(found.flatMap(\.outcome))
         }
     }
 
-    /// `id`: nil for whichever is under way.
+    /// Without `id`, stops whichever verification is running.
     func stop(_ id: OperationID? = nil) {
         if id == nil || id == operation { job.stop() }
     }
 
-    /// How many objects of how many were read.
+    /// The progress is counted in objects.
     var progress: (operation: OperationID, done: Int, total: Int)? {
         operation.map { ($0, job.value.done, job.value.total) }
     }

@@ -12,11 +12,11 @@ import KVBase
 import ObjectStore
 import ShardCore
 
-/// Data backup state, confined to the event loop thread.
+/// Runs the maintenance rounds of the data backup, and holds its state. Confined to the event loop thread.
 final class DataBackupManager {
-    /// Between two catalogues, unless a table came or went.
+    /// The time between two rounds, unless a table was created or dropped.
     static let interval = Nanoseconds.seconds(300)
-    /// While an operator waits for the first copies of a table.
+    /// The time between two rounds while an operator waits for the first copies of a table.
     private static let arrivalInterval = Nanoseconds.seconds(1)
     /// By then what follows a gap is stored, which makes it a hole.
     private static let gapPatience = Nanoseconds.seconds(15)
@@ -29,15 +29,16 @@ final class DataBackupManager {
     let verifications: BackupVerifications<DataVerificationView>
     private let upkeep: BackgroundJobs
     let metrics: DataBackupMetrics
-    /// Restores that were planned, by job: what was shown is what is started.
+    /// The planned restores by job, so that exactly the plan that was shown is started.
     private var plans: [UInt64: (at: Instant, requests: [RestoreRequest])] = [:]
 
     private(set) var summary: DataBackupSummary?
     private(set) var problem: String?
-    /// When the last look was before the place was found empty, in milliseconds since 1970; nil: nothing is missing.
+    /// The time of the last round before the destination was found empty, in milliseconds since 1970; nil if nothing is
+    /// missing.
     private(set) var emptiedAfter: UInt64?
     private var tables: [Table] = []
-    /// When each table was seen first: of a new one nothing may be stored yet.
+    /// When each table was first seen, since nothing of a new table may be stored yet.
     private var tablesSeen: [TableID: Instant] = [:]
     private var isTorn = false
     private var gaps: [LogIndex] = []
@@ -70,7 +71,7 @@ final class DataBackupManager {
         upkeep.close()
     }
 
-    /// Of another controller's time nothing counts.
+    /// Forgets everything, because another controller may change the backup before this one is active again.
     func standDown() {
         verifications.stop()
         keyReads.endAll()
@@ -88,14 +89,14 @@ final class DataBackupManager {
         storedBefore = nil
     }
 
-    /// For a while: an operator who takes longer asks again. Until then nothing is deleted that it needs.
+    /// Keeps the plan for `planTime`, during which retention deletes nothing that it needs.
     func record(plan: [RestoreRequest], of job: UInt64, now: Instant) { plans[job] = (now, plan) }
 
     func plan(of job: UInt64) -> [RestoreRequest] { plans[job]?.requests ?? [] }
 
     private static let planTime = Nanoseconds.seconds(600)
 
-    /// Changes the catalogue: in turn with the looks at it, so that neither undoes what the other did.
+    /// Changes the catalogue on the same queue as the rounds, so that neither undoes the other's write.
     func change<Value: Sendable>(
         _ name: String, _ work: @escaping @Sendable () throws(DatabaseError) -> Value,
         _ completion: @escaping (Result<Value, DatabaseError>) -> Void
@@ -103,18 +104,18 @@ final class DataBackupManager {
         upkeep.run(name, work, completion)
     }
 
-    /// Of so many bytes on it is worth while to put changes together before a table is restored: each of its shards looks into
-    /// every object that has some.
+    /// Before a restore of this size, merging the changes pays off, because each shard reads every object that has
+    /// some.
     static let foldBytesMin: UInt64 = 256 << 20
 
-    /// Stores a catalogue as soon as may be, and says then that the operation has ended.
+    /// Stores a catalogue as soon as possible, and then reports the end of the operation.
     func storeCatalogue(for operation: OperationID) {
         waiting.append((operation, nil))
         nextAt = .origin
     }
 
-    /// Called twice a second while the controller acts. `holes`: keys that are to be copied again.
-    /// `ended`: what became of operations that waited.
+    /// Called twice a second on the active controller. `holes` receives the key ranges to copy again, and `ended` the
+    /// results of operations that waited.
     func maintain(
         _ controller: Controller, clocks: RetentionClocks, now: Instant,
         holes: @escaping ([BackupHole]) -> Void,
@@ -137,7 +138,7 @@ final class DataBackupManager {
         let (archive, keep) = (
             destination.archive(of: controller.cluster), controller.dataBackupKeep
         )
-        // What was planned a moment ago is read a moment later.
+        // A recent plan may be started at any time, so its recovery point is still in use.
         plans = plans.filter { now - $0.value.at < Self.planTime }
         let inUse =
             (plans.values.flatMap(\.requests).map(\.records.moment)
@@ -158,7 +159,7 @@ final class DataBackupManager {
         } _: { [unowned self] result in
             isUnderWay = false
             guard !exchange(&isOutdated, with: false) else { return }
-            // Since when the oldest table is known of which something may still be on its way.
+            // When the oldest table whose data may still be arriving was first seen.
             var arriving = Instant.distantFuture
             switch result {
             case .success(var found):
@@ -171,7 +172,7 @@ final class DataBackupManager {
                 found.holes.removeAll { settled[$0.source] == nil }
                 recordEmptying(found)
                 (summary, problem) = (found, nil)
-                // Nodes store an object a second each: what they bring in the meantime may be more than a round.
+                // Each node stores an object per second, which may be more than one round merges.
                 if found.hasMore { nextAt = now }
                 let due = found.holes + found.renewals
                 if !due.isEmpty { holes(due) }
@@ -184,7 +185,7 @@ final class DataBackupManager {
                 metrics.failed(error)
                 nextAt = now + Self.retryInterval
             }
-            // These came meanwhile.
+            // These operations arrived during the round.
             if !waiting.isEmpty { nextAt = .origin }
             for (operation, since) in operations {
                 if arriving <= since {
@@ -197,7 +198,7 @@ final class DataBackupManager {
         }
     }
 
-    /// For who waits until everything is stored.
+    /// The result of an operation that waits until everything is stored.
     private var outcome: Result<String, DatabaseError> {
         let lacking = Set((summary?.holes ?? []).map(\.table))
         guard let table = tables.first(where: { lacking.contains($0.id) }) else {
@@ -212,12 +213,12 @@ final class DataBackupManager {
                     + "completes: see kvctl backup status --scope data"))
     }
 
-    /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
+    /// The warning lasts a day, unless the earlier recovery points reappear, as when a mount was missing.
     private func recordEmptying(_ found: DataBackupSummary) {
         if let last = summary, last.oldest != 0, !found.hadCatalogue {
             emptiedAfter = emptiedAfter ?? last.at
         } else if let time = emptiedAfter,
-            // New copies of tables that nobody writes to are as old as their last mark.
+            // New copies of idle tables are as old as their last watermark.
             found.oldest != 0 && found.oldest + Self.markTime / 1_000_000 < time
                 || found.at > time + 86_400_000
         {
@@ -225,7 +226,7 @@ final class DataBackupManager {
         }
     }
 
-    /// The last entries of the groups, by the word of the nodes that store them. What a lost replica stored may be gone by now.
+    /// The last stored entry of each group, as its node reports it. What a lost replica stored may be gone by now.
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
@@ -235,7 +236,8 @@ final class DataBackupManager {
         return stored
     }
 
-    /// What must be in the backup by now, however long a mount shows what it held before. Of groups that go on being stored.
+    /// The entries that must be visible by now, even through a mount with a stale cache. Only groups that are still
+    /// uploading count.
     private func knownLongSince(
         _ stored: [GroupID: LogIndex], now: Instant
     ) -> [GroupID: LogIndex] {
@@ -266,11 +268,11 @@ final class DataBackupManager {
             + "backup.destination (or data-backup.to) must be the same shared destination on all machines"
     }
 
-    /// For so long a directory on the network may show what it held before.
+    /// A network file system may show stale content for this long.
     private static let mountPatience = Nanoseconds.seconds(40)
 
-    /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be
-    /// there of quorum tables. `stored`: what nodes have said to be here.
+    /// Merges changes, deletes expired objects and summarizes the backup. `streams` are those that quorum tables
+    /// require, and `stored` is what nodes report to have uploaded.
     static func runRound(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
         inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
@@ -280,10 +282,10 @@ final class DataBackupManager {
         _ = known.recordTables(present, at: Sequencer(endOf: clocks.controller))
         var summary = DataBackupSummary(at: clocks.controller / 1_000_000)
         summary.hadCatalogue = !known.catalogue.isEmpty
-        // What is likely to be wanted next stays as it is.
+        // Recent changes are not merged, because a restore is most likely to want them.
         let recent = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.foldAfter))
         summary.sharingProblem = known.groupBehind(stored).map { isElsewhere($0, archive) }
-        // A place that is full gets room by what is deleted, so that comes all the same.
+        // Deletion must run even if merging fails, because it frees space in a full destination.
         var obstacle: DatabaseError?
         do throws(DatabaseError) {
             let count = folds ?? foldsPerRound(sets: known.sets.count)
@@ -357,6 +359,6 @@ final class DataBackupManager {
     private static let foldAfter: UInt64 = 600_000_000_000
     /// By then the log of a table's creation is stored.
     private static let firstStoreTime = Nanoseconds.seconds(30)
-    /// Groups that nobody writes to log a mark each minute, in nanoseconds; it has to arrive.
+    /// In nanoseconds. Idle groups log a watermark each minute, which also takes time to arrive.
     private static let markTime: UInt64 = 120_000_000_000
 }

@@ -23,7 +23,7 @@ final class SiteRestores {
     private static let planLifetime = Nanoseconds.seconds(600)
     private static let probeTimeout = Nanoseconds.seconds(60)
     private static let sourceBytesMax = 64 << 10
-    /// Of the keys that a plan lists. Its problems count all of them.
+    /// This limits the keys that a plan lists. Its problems still count all of them.
     private static let listedKeyBytesMax = 512 << 10
 
     private let core: CoreDriver

@@ -17,12 +17,12 @@ struct ConsoleRequest: Sendable {
 
 final class ConsolePages: Sendable {
     static let path = "/console/"
-    /// Says who somebody is, logs in, and out.
+    /// Reports the caller's identity, and handles login and logout.
     static let sessionPath = path + "session"
-    /// Takes requests as operators' tools send them.
+    /// Accepts requests in the format of the admin protocol.
     static let callPath = path + "call"
 
-    /// Nothing but these files runs or is shown, and nobody shows them within a page of his own.
+    /// The browser loads nothing but the console's own files, and no other site may frame them.
     private static let fields = [
         (
             name: "Content-Security-Policy",
@@ -39,11 +39,11 @@ final class ConsolePages: Sendable {
 
     /// Nil until the loop listens.
     private let inbox = Mutex<Mailbox<ConsoleRequest>?>(nil)
-    /// For while this controller does not act.
+    /// A standby serves this in place of the console.
     private let standby = Mutex(StandbySnapshot())
 
-    /// Before the admin server starts. `hosts`: names of this controller. `isActing` knows it at once, sooner than
-    /// the loop publishes anything.
+    /// Call this before the admin server starts. `hosts` are the names of this controller. `isActing` reflects a
+    /// takeover sooner than the published snapshot does.
     func add(to daemon: DaemonContext, hosts: [String], isActing: @escaping @Sendable () -> Bool) {
         daemon.addPage("/console") { [self] request in
             (isActing() ? nil : elsewhere(request)) ?? .console(at: "console/")
@@ -117,7 +117,7 @@ final class ConsolePages: Sendable {
 }
 
 extension AdminResponse {
-    /// As operators' tools get it.
+    /// Encodes an error as the admin protocol does.
     static func failure(
         _ error: DatabaseError, status: Int = 200, acting: String = ""
     ) -> AdminResponse {

@@ -1,4 +1,4 @@
-// What a browser shows after somebody has logged in. This process alone makes and knows them.
+// The session cookies of the console. Only the process that issued one can verify it.
 
 import AdminHTTP
 import Cryptography
@@ -6,9 +6,9 @@ import KVBase
 import SecurityCore
 
 struct ConsoleTickets {
-    /// As long as a certificate of `kvctl user login`.
+    /// A ticket lasts as long as a certificate from `kvctl user login`.
     private static let seconds: UInt64 = 12 * 3_600
-    /// By so many milliseconds the clock may be set back; one that is dated further ahead would outlast a revocation.
+    /// The clock may be set back by this many milliseconds. A ticket dated further ahead would outlast a revocation.
     private static let tolerance: UInt64 = 60_000
     /// Logouts remembered per user. Once there are so many, all tickets older than those count as logged out.
     static let logoutsMax = 256
@@ -17,8 +17,8 @@ struct ConsoleTickets {
     /// By user, the issue times of the tickets that were logged out, in ascending order. For look-up only.
     private var loggedOut: [String: [UInt64]] = [:]
 
-    /// The value of `Set-Cookie`. `now`: in milliseconds since 1970, as in all of this. `password`: the verifier that
-    /// fitted. The ticket ends with it, so it is none of a later user of the same name.
+    /// Returns the value of `Set-Cookie`. Times are in milliseconds since 1970. The ticket is bound to `password`, the
+    /// verifier that matched, so it is not valid for a later user of the same name.
     func cookie(for user: String, password: Bytes, of cluster: UInt64, isSecure: Bool, now: UInt64)
         -> String
     {
@@ -37,12 +37,13 @@ struct ConsoleTickets {
         return times.contains(since) || times.count == Self.logoutsMax && since < times[0]
     }
 
-    /// Has the browser forget it.
+    /// Returns the value of `Set-Cookie` that deletes the cookie.
     static func end(of cluster: UInt64, isSecure: Bool) -> String {
         name(cluster) + "=" + attributes(isSecure, seconds: 0)
     }
 
-    /// Who shows it, and since when. `cookies`: the field `Cookie`. `passwords`: the verifiers that a user has now.
+    /// Returns the user and the issue time of a valid ticket in the `Cookie` field. `passwords` returns a user's
+    /// current verifiers.
     func holder(
         in cookies: String?, of cluster: UInt64, now: UInt64, passwords: (String) -> [Bytes]
     ) -> (identity: Identity, since: UInt64)? {
@@ -71,7 +72,8 @@ struct ConsoleTickets {
     /// Clusters on one machine share its cookies.
     private static func name(_ cluster: UInt64) -> String { "rangekeeper-\(hex(cluster))" }
 
-    /// Without a path it goes to the directory from which it was asked for, also behind a proxy that has another one.
+    /// Without a path, the cookie applies to the directory of the request, which also works behind a proxy with another
+    /// prefix.
     private static func attributes(_ isSecure: Bool, seconds: UInt64) -> String {
         "; Max-Age=\(seconds); HttpOnly; SameSite=Strict"
             + (isSecure ? "; Secure" : "")

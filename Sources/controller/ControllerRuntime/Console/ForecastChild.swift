@@ -25,7 +25,7 @@ extension API {
     }
 }
 
-/// What a forecast is made of, beside the copy of the cluster.
+/// The input of a forecast, apart from the copy of the cluster.
 struct ForecastOrder: Codable, Sendable {
     var asked: API.RunForecast
     private var names: [String]
@@ -49,18 +49,17 @@ struct ForecastOrder: Codable, Sendable {
 /// Reads the order as JSON and the copy from its standard input, each behind its length. Writes an error or none, and the
 /// answer for the browser. Both sides are the same program, so this has no versions.
 enum ForecastChild {
-    /// The only one on its command line.
+    /// This is the child's only command-line argument.
     static let argument = "--internal-forecast"
 
     static func run() -> Never {
-        // It would be called `exe`.
+        // The thread would otherwise be called `exe`.
         NamedThread.nameThisThread("forecast")
         restrain()
         var writer = ByteWriter()
         do throws(DatabaseError) {
             let (order, copy) = (try readPiece(), try readPiece())
-            // The controller keeps the pipe open. It closes when that one ends or starts over, in
-            // whichever way.
+            // The controller keeps the pipe open, so it closes when the controller ends or restarts for any reason.
             _ = try NamedThread(name: "parent") {
                 var byte: UInt8 = 0
                 while read(STDIN_FILENO, &byte, 1) < 0, errno == EINTR {}
@@ -94,12 +93,12 @@ enum ForecastChild {
         return try Forecaster.answer(question, about: copy, order.census)
     }
 
-    /// As far as the system lets it: a forecast is made without these too.
+    /// Limits the resources of this process. Failures are ignored, because a forecast works without the limits.
     private static func restrain() {
-        // Every viewer can ask again and again for one that traps: no disk fills with cores.
+        // Any viewer can repeat a forecast that crashes, which must not fill the disk with core dumps.
         var limit = rlimit(rlim_cur: 0, rlim_max: 0)
         setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &limit)
-        // It fails by itself before the kernel has to choose whom to end, and is the first choice then.
+        // The child should fail before the OOM killer has to choose, and be its first choice otherwise.
         let bytes = rlim_t(ProcessLimits.memoryBytes() / 2)
         limit = rlimit(rlim_cur: bytes, rlim_max: bytes)
         setrlimit(__rlimit_resource_t(RLIMIT_DATA.rawValue), &limit)

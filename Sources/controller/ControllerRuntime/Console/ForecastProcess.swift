@@ -14,20 +14,21 @@ final class ForecastCancellation: Sendable {
 }
 
 enum ForecastProcess {
-    /// From the question on, with the wait for others. Less than `ConsoleState.patience`, so that who asked hears why.
+    /// This includes the time in the queue. It is less than `ConsoleService.patience`, so that the caller learns the
+    /// reason.
     static let patience = Nanoseconds.seconds(140)
-    /// Of what the child says on its standard error.
+    /// This much of the child's standard error is kept.
     private static let errorBytesMax = 300
 
-    /// So often it is looked whether somebody still waits.
+    /// The time between two checks for cancellation.
     private static let pollInterval = Nanoseconds.milliseconds(200)
 
-    /// The whole answer, as JSON. Blocks, and leaves the calling thread at the lowest priority.
+    /// Returns the whole response as JSON. Blocks, and leaves the calling thread at the lowest priority.
     static func answer(
         _ order: ForecastOrder, for cancellation: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
     ) throws(DatabaseError) -> Bytes {
-        // Of this thread alone, and of the child, which inherits it: the loop, the logs and everybody else come first.
+        // This affects only this thread and the child, which inherits it, so that the loop and the logs come first.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19)
         try check(cancellation, deadline)
         var writer = ByteWriter()
@@ -127,11 +128,11 @@ enum ForecastProcess {
 
     private static func isPassing(_ error: Int32) -> Bool { error == EINTR || error == EAGAIN }
 
-    /// Waits for it, and says how it went.
+    /// Waits for the child, and describes how it ended.
     private static func end(of pid: pid_t) -> String {
         var status: Int32 = 0
         while waitpid(pid, &status, 0) < 0 {
-            // Whoever started the controller with SIGCHLD ignored has the kernel forget it.
+            // If the controller was started with SIGCHLD ignored, the kernel has already reaped the child.
             guard errno == EINTR else { return "ended" }
         }
         let signal = status & 0x7F

@@ -7,9 +7,9 @@ import KVBase
 /// Published by the loop; read by the admin server's thread.
 struct StandbySnapshot: Sendable {
     var name = "This controller"
-    /// When it acted last, or knew one that does; nil: not since its start.
+    /// When this controller last knew of an active one, including itself.
     var actingKnownAt: Instant?
-    /// Why it does not act; nil before the loop has said.
+    /// Why it is not active; nil until the loop has published a snapshot.
     var reason: String?
     var acting: ControllerView?
     var controllers: [ControllerView] = []

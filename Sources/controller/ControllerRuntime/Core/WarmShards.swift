@@ -1,5 +1,5 @@
-// Keeps the shards decoded while this controller stands by, so that one that comes to act at a million
-// shards decides at once. Everything here runs on the loop's thread but the first reading.
+// Keeps the shards decoded on a standby, so that a takeover is fast even with a million shards. Only the initial load
+// runs off the loop.
 
 import ControllerCore
 import EventLoop
@@ -8,14 +8,14 @@ import MetadataCore
 import MetadataStore
 
 final class WarmShards {
-    /// Events that wait for the first reading; beyond it that starts over.
+    /// If more events wait for the initial load, it starts over.
     private static let waitingMax = 10_000
 
     private let jobs: BackgroundJobs
     private var shards: StandbyShards?
     private var store: (any MetadataStore)?
     private var watch: WatchID?
-    /// Of events, and of the reading.
+    /// Increases with each restart, so that the events and the load of an earlier one are dropped.
     private var generation: UInt64 = 0
     private var waiting: [MetadataEvent] = []
 
@@ -23,7 +23,7 @@ final class WarmShards {
 
     func close() { jobs.close() }
 
-    /// Follows `store`, whose state is `state` now, unless it does.
+    /// Starts to follow `store`, whose current state is `state`. Does nothing if it already follows it.
     func follow(_ store: any MetadataStore, _ state: RevisionedState) {
         guard watch == nil else { return }
         generation += 1
@@ -56,7 +56,7 @@ final class WarmShards {
         }
     }
 
-    /// Those of `revision`; nil when they are not here.
+    /// Nil unless the decoded shards are exactly at `revision`.
     func shards(at revision: Revision) -> StandbyShards? {
         shards?.revision == revision ? shards : nil
     }
@@ -77,7 +77,7 @@ final class WarmShards {
         do throws(DatabaseError) {
             try shards?.apply(event)
         } catch {
-            // Whoever reads everything to act will say what is wrong.
+            // A takeover decodes all records again, and reports the error.
             end()
         }
     }

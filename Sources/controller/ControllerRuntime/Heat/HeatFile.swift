@@ -6,7 +6,8 @@ import Glibc
 import KVBase
 import ReplicatedLog
 
-/// A magic 8, the cluster 8, the records, and the CRC32C 4 of it all. The magic ends in the version of the form.
+/// The layout is an 8-byte magic that ends in the format version, the 8-byte cluster ID, the records, and a 4-byte
+/// CRC32C of all that.
 struct HeatFile: Sendable {
     private static let magic: UInt64 = 0x3130_5441_4548_4B52  // "RKHEAT01"
     /// Far above what a history can have.
@@ -26,8 +27,8 @@ struct HeatFile: Sendable {
         }
     }
 
-    /// None when there is no file yet, or that of another cluster. Throws `.newer` when a later version wrote it, and
-    /// `.damaged` when it is that.
+    /// Returns no records if the file is missing or belongs to another cluster. Throws `.newer` if a later release
+    /// wrote it, and `.damaged` if it is corrupt.
     func read() throws(DatabaseError) -> [HeatRecord] {
         guard let bytes = try DurableFile.read(path, bytesMax: Self.bytesMax) else { return [] }
         do throws(DatabaseError) {
@@ -66,7 +67,7 @@ struct HeatFile: Sendable {
         do throws(DatabaseError) {
             try DurableFile.replace(path, with: writer.bytes, bytesMax: Self.bytesMax)
         } catch {
-            // On a full disk the metadata needs what room there is.
+            // On a full disk, the metadata needs the remaining space.
             unlink(path + ".tmp")
             throw error
         }
@@ -78,7 +79,7 @@ extension [HeatRecord] {
         for record in self { record.encode(into: &writer) }
     }
 
-    /// All that there is.
+    /// Reads records until the input ends.
     init(from reader: inout ByteReader) throws(DatabaseError) {
         self = []
         while !reader.isAtEnd { append(try HeatRecord(from: &reader)) }

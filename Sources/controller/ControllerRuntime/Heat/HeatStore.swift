@@ -11,21 +11,21 @@ import SystemdSupport
 import Threads
 
 final class HeatStore {
-    /// About the bytes of one answer to another controller.
+    /// The approximate size of one response to another controller.
     private static let copyBytesMax = 256 << 10
-    /// Before the file is tried again.
+    /// The time before a failed read of the file is retried.
     private static let readInterval = Nanoseconds.seconds(60)
     private static let saveInterval = Nanoseconds.seconds(300)
     private static let askInterval = Nanoseconds.seconds(15)
     private static let copyTimeout = Nanoseconds.seconds(5)
-    /// Questions that wait; beyond it they are refused.
+    /// Further queries are refused while this many wait.
     private static let waitingMax = 16
 
-    /// Said by a controller that can read what nodes served, and what clients asked for.
+    /// A controller sends these to show that it can read per-node and per-client history.
     private static let byNode = "node"
     private static let clientKind = "client"
 
-    /// Another controller, as far as its copy goes.
+    /// The state of replication from another controller.
     private struct Peer {
         var mark: String?
         var askedAt: Instant
@@ -38,9 +38,9 @@ final class HeatStore {
     private let loop: EventLoop
     private let log: ComponentLog
     private let jobs: BackgroundJobs
-    /// Of their own, for a disk may stall.
+    /// File access has its own queue, because a disk may stall.
     private let files: BackgroundJobs
-    /// When the file is read; never again once that has succeeded, or what is there cannot be read.
+    /// When to read the file next. It is never read again after a success, or if it is damaged or newer.
     private var readsAt = Instant.origin
     private var savedAt: Instant
     private var waiting = 0
@@ -49,14 +49,15 @@ final class HeatStore {
     private final class HistoryBox: Sendable {
         private struct State {
             var history = HeatHistory()
-            /// Nil until it was read, and for good when a later version wrote it, which will find there what it left.
+            /// Nil until the file was read. It stays nil if a later release wrote the file, which is then left
+            /// untouched.
             var file: HeatFile?
-            /// That the file has.
+            /// The newest change that the file holds.
             var savedChange: UInt64 = 0
         }
 
         private let state = Mutex(State())
-        /// What this process calls its copy.
+        /// Identifies this process's copy of the history.
         private let name = Host.randomSeed()
 
         var value: HeatHistory { state.withLock { $0.history } }
@@ -71,7 +72,7 @@ final class HeatStore {
         }
 
         func read(_ file: HeatFile) throws(DatabaseError) {
-            // One that is damaged does not cost the others, and is rewritten.
+            // A damaged file does not prevent reading the others, and is rewritten.
             var damage: DatabaseError?
             for kind in HeatFile.kinds {
                 do throws(DatabaseError) { add(try file.of(kind).read()) } catch {
@@ -83,7 +84,7 @@ final class HeatStore {
             if let damage { throw damage }
         }
 
-        /// Writes everything, unless the file has it.
+        /// Writes the whole history, unless the file is up to date.
         func save() throws(DatabaseError) {
             let due = state.withLock { state -> (file: HeatFile, records: [HeatRecord])? in
                 guard let file = state.file, state.history.newestChange > state.savedChange else {
@@ -125,7 +126,7 @@ final class HeatStore {
         savedAt = loop.now
     }
 
-    /// Keeps what is not in the file yet.
+    /// Saves what the file lacks.
     func close() {
         jobs.close()
         files.close()
@@ -134,7 +135,7 @@ final class HeatStore {
 
     // MARK: The file
 
-    /// Twice a second. `cluster`: 0 as long as it is not known.
+    /// Called twice a second. `cluster` is 0 until it is known.
     func advance(cluster: UInt64) {
         if cluster != 0, loop.now >= readsAt {
             readsAt = .distantFuture
@@ -146,7 +147,7 @@ final class HeatStore {
                 log.warning(
                     "cannot read the load history; continuing without it",
                     [LogField("reason", error.message)])
-                // No thread or no descriptor was left for it, perhaps: that passes.
+                // The cause may be transient, such as a lack of threads or descriptors.
                 if error.fault != .damaged, error.fault != .newer {
                     readsAt = loop.now + Self.readInterval
                 }
@@ -167,7 +168,7 @@ final class HeatStore {
 
     // MARK: Use
 
-    /// Of this controller, which acts.
+    /// Adds load that this controller has counted while active.
     func record(_ count: HeatCount) {
         jobs.run("heat") { [history] in
             history.add(count)
@@ -186,7 +187,7 @@ final class HeatStore {
         ask({ $0.value.knows(client: client) }, completion)
     }
 
-    /// For another controller, which has everything up to the mark of its question.
+    /// Serves another controller, which has everything up to the mark in its request.
     func copy(
         for question: API.CopyHeat,
         _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
@@ -229,7 +230,7 @@ final class HeatStore {
         }
     }
 
-    /// What this one is to be asked now, for `hear`; nil while it need not be.
+    /// The next request to that controller, whose response goes to `receive`; nil if none is due.
     func request(to name: String) -> API.CopyHeat? {
         let peer = peers[name]
         if let peer, peer.isAsked || loop.now - peer.askedAt < Self.askInterval { return nil }
@@ -238,7 +239,7 @@ final class HeatStore {
     }
 
     func receive(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
-        // One of an earlier version does not know the question.
+        // A controller of an earlier release does not know the verb.
         guard case .success(let copy) = answer, let bytes = Base64.decode(Bytes(copy.records.utf8))
         else {
             peers[name]?.isAsked = false

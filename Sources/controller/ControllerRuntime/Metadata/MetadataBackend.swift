@@ -12,43 +12,43 @@ protocol MetadataBackend: AnyObject {
     var onChange: () -> Void { get set }
     /// The metadata cannot be kept or read any more.
     var onFailure: (DatabaseError) -> Void { get set }
-    /// The metadata has left: this controller is to follow.
+    /// The metadata was migrated to another backend, and this controller must follow it.
     var onMove: (MetadataMove) -> Void { get set }
 
     /// Nil until there is one.
     var metadata: (any MetadataStore)? { get }
-    /// This controller's copy, as far as it has come.
+    /// This controller's copy of the metadata, which may lag behind.
     var state: RevisionedState? { get }
     /// 0 as long as it is not known.
     var cluster: UInt64 { get }
-    /// The cluster id when there is none yet.
+    /// The ID that a new cluster gets.
     var clusterCandidate: UInt64 { get }
     /// What the hello says of this controller.
     var helloNode: NodeID { get }
 
-    /// A number of its own for each time in which this controller may act; nil when it may not.
+    /// A distinct number for each period in which this controller may be active; nil while it may not.
     var leadership: UInt64? { get }
     /// No other controller can act at this moment, given that this one may.
     func isAlone(at now: Instant) -> Bool
-    /// Who may act, as far as it is known.
+    /// The controller that may be active, if it is known.
     var leader: (name: String, address: String)? { get }
-    /// Why this controller cannot act, when there is more to say than that another one does.
+    /// Why this controller cannot become active, unless the only reason is that another one is.
     var obstacle: String? { get }
 
-    /// The records whose keys begin with one of `prefixes`, from where they are kept and not from a copy of it.
+    /// Reads the records with one of `prefixes` from the store itself, not from a cache.
     func readStored(
         _ prefixes: [Bytes],
         _ completion: @escaping (Result<[MetadataRecord], DatabaseError>) -> Void)
 
     func start() throws(DatabaseError)
-    /// The end of a turn: requests go out.
+    /// Sends the requests of this turn of the loop.
     func endTurn()
-    /// Lets another controller act at once; false when there is none, or it need not be waited for.
+    /// Lets another controller take over at once. Returns false if there is no successor to wait for.
     func handOver() -> Bool
     func close()
 
     func updateMetrics()
-    /// The controllers, for operators; `acting`: whether this one acts, and in which term.
+    /// Describes the controllers for operators. `term` is nil unless this controller is active.
     func controllerViews(acting term: UInt64?, admin: String) -> [ControllerView]
     func controllersView(acting term: UInt64?, admin: String) -> ControllersView
 }

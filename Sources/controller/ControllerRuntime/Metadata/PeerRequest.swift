@@ -1,4 +1,4 @@
-// One admin request from a controller to another one, for what they have to agree on while the metadata moves.
+// One admin request from a controller to another one.
 
 import AdminAPI
 import EventLoop
@@ -27,8 +27,8 @@ final class PeerRequest: RPCConnectionDelegate {
     private var completion: ((Result<Bytes, DatabaseError>) -> Void)?
     private var retained: PeerRequest?
 
-    /// A failure `.unavailable` means that the controller could not be reached; any other is its answer, or that
-    /// none came in time.
+    /// Fails with `.unavailable` only if the controller could not be reached. Any other error is its response, or a
+    /// timeout.
     static func send<Call: APIRequest>(
         _ call: Call, to address: String,
         transport: RPCTransport, hello: Hello, timeout: Nanoseconds,

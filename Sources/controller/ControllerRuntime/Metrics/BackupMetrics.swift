@@ -1,5 +1,4 @@
-// The figures of the metadata's backup. Its state is told only while this controller acts and has a
-// backup to keep.
+// The metrics of the metadata backup. Its state is exported only by an active controller that has a backup.
 
 import EventLoop
 import KVBase

@@ -1,4 +1,4 @@
-// The figures of the controller. Gauges of the cluster's state hold only while it acts.
+// The controller's metrics. Gauges of the cluster's state are exported only while it is active.
 
 import ClusterReports
 import ControllerCore
@@ -44,7 +44,7 @@ struct ControllerMetrics: Sendable {
     private let groups: [Gauge]
     let connections: Gauge
     let clockOffset = ClockOffset()
-    /// On while this controller acts: others know the cluster less well, and tell nothing of it.
+    /// On while this controller is active. Standbys export nothing about the cluster, because their view is incomplete.
     private let acting = MetricsSwitch()
 
     /// Series that come and go with nodes.
@@ -139,8 +139,7 @@ struct ControllerMetrics: Sendable {
         }
     }
 
-    /// Takes the figures of the cluster over.
-    /// `wallClock` is in nanoseconds since 1970.
+    /// Copies the state of the cluster into the metrics. `wallClock` is in nanoseconds since 1970.
     func update(
         _ controller: Controller, progress: [OperationRecord.Kind: Int], now: Instant,
         wallClock: UInt64
@@ -196,7 +195,7 @@ struct ControllerMetrics: Sendable {
         acting.isOn = controller.isActing
     }
 
-    /// This controller acts no more: the figures of the cluster are somebody else's to tell.
+    /// Hides the metrics of the cluster, which the next active controller exports.
     func standDown() {
         isServing.set(0)
         isLeader.set(0)

@@ -1,4 +1,4 @@
-// The figures of the backup of the data as the active controller sees it. Nodes have their own.
+// The metrics of the data backup as the active controller sees it. Nodes have their own.
 
 import ClusterReports
 import ControllerCore
@@ -73,7 +73,7 @@ struct DataBackupMetrics: Sendable {
         groupsLate.set(Int64(lags.count { $0 > lagMax }))
         pagesDue.set(
             controller.dataBackup.elements.reduce(0) { $0 + Int64($1.report?.pagesDue ?? 0) })
-        // Of tables of which there is no copy yet nothing was lost.
+        // A table that has no copy yet has lost nothing.
         let since = summary?.holes.map(\.known.time).filter { $0 > 0 }.min()
         let clock = EventLoop.wallClockNanoseconds()
         gap.set(Int64(since.map { (clock - min($0, clock)) / 1_000_000_000 } ?? 0))

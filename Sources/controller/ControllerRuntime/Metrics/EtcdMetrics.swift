@@ -1,4 +1,4 @@
-// The figures of a controller whose metadata is in etcd.
+// The metrics of a controller whose metadata is in etcd.
 
 import EtcdMetadata
 import Metrics

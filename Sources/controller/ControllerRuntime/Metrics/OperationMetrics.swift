@@ -1,4 +1,4 @@
-// The figures of operations and of load.
+// The metrics of operations and load.
 
 import ControllerCore
 import KVBase
@@ -6,7 +6,7 @@ import Metrics
 import ShardCore
 import Synchronization
 
-/// Labels are few and known: places in the order of load stand for groups and shards.
+/// Groups and shards are labelled by their rank in load, so that the number of series is bounded.
 struct OperationMetrics: Sendable {
     static let kinds: [OperationRecord.Kind] = [
         .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge,
@@ -14,10 +14,10 @@ struct OperationMetrics: Sendable {
         .swapTables, .verifyTables,
     ]
     static let results: [OperationRecord.Step] = [.done, .cancelled, .failed]
-    /// Groups and shards whose load is told.
+    /// The load of this many groups and shards is exported.
     static let ranksMax = 10
 
-    /// What was told already, so that counters rise once for each thing.
+    /// What has been counted already, so that each event increments a counter once.
     private struct Counted {
         var isFirst = true
         var ended: Set<OperationID> = []
@@ -124,7 +124,7 @@ struct OperationMetrics: Sendable {
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)
     }
 
-    /// Those that had ended before this process looked first are not counted.
+    /// Operations that had ended before this process first saw them are not counted.
     private func count(_ finished: [OperationRecord], _ counted: inout Counted) {
         for record in finished where !counted.isFirst && !counted.ended.contains(record.id) {
             guard let kind = Self.kinds.firstIndex(of: record.kind),

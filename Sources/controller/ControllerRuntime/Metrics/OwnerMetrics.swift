@@ -1,4 +1,4 @@
-// The figures of quorum tables: who lacks copies, and what waits for owners that do not answer.
+// The metrics of quorum tables: owners that lack copies, and work that waits for unresponsive owners.
 
 import ControllerCore
 import KVBase
@@ -70,7 +70,7 @@ struct OwnerMetrics: Sendable {
         awaited.samples.withLock { $0 = samples }
     }
 
-    /// A place in `states`.
+    /// Returns an index into `states`.
     private func state(of status: OwnerStatus, _ controller: Controller) -> Int {
         let group = controller.groups[status.group]
         let live = status.placement.readers.count { replica in

@@ -1,4 +1,4 @@
-// The figures of the cluster's security, which the active controller tells.
+// The metrics of the cluster's security, which the active controller exports.
 
 import ControllerCore
 import KVBase

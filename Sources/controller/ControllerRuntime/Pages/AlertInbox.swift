@@ -1,4 +1,4 @@
-// What Alertmanager sends to this controller, until its loop takes it.
+// Holds the alerts that Alertmanager posts to this controller, until the loop drains them.
 
 import AdminHTTP
 import ClusterReports
@@ -9,7 +9,8 @@ import Synchronization
 
 /// Filled by the admin server's thread, emptied by the loop.
 final class AlertInbox: Sendable {
-    /// Every controller gets them: one that comes to act within this time tells those that the one before it did not.
+    /// Every controller gets the alerts, so one that takes over within this time logs those that its predecessor
+    /// missed.
     private static let memory = Nanoseconds.seconds(60)
     private static let countMax = 1_000
     private static let textBytesMax = 400
@@ -27,7 +28,7 @@ final class AlertInbox: Sendable {
         var alerts: [Alert]
     }
 
-    /// The newest word on each, by its name.
+    /// The latest state of each alert, by name.
     private let waiting = Mutex<[String: (alert: Alert, at: Instant)]>([:])
 
     func receive(_ body: Bytes) -> AdminResponse {

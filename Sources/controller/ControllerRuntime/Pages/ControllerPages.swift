@@ -1,4 +1,4 @@
-// What a controller shows of its inside: its queues, as the loop published them last.
+// The controller's own HTTP pages. They show what the loop last published.
 
 import AdminHTTP
 import ControllerCore
@@ -13,19 +13,19 @@ import Synchronization
 final class ControllerPages: Sendable {
     private let queues = Mutex("{}\n")
     private let reason = Mutex<String?>(nil)
-    /// By the job that watches them; empty while they are not known.
+    /// The targets by Prometheus job; empty until they are known.
     private let targets = Mutex<[String: [ScrapeTarget]]>([:])
     let alerts = AlertInbox()
     let console = ConsolePages()
 
-    /// Why the controller cannot act, when there is more to say than that another one does.
+    /// Why the controller cannot become active, unless the only reason is that another one is.
     var obstacle: String? { reason.withLock { $0 } }
 
     /// Adds `/debug/queues`, `/alerts`, `/targets/JOB` and `/runbooks/`.
     func add(to daemon: DaemonContext) {
         for job in ["kvcontrollerd", "kvnode", "kvrouter"] {
             daemon.addPage("/targets/\(job)") { [self] _ in
-                // Prometheus goes on with what it has heard before.
+                // After an error, Prometheus keeps its previous targets.
                 guard let known = targets.withLock({ $0[job] }) else {
                     return .text("not known yet\n", status: 503)
                 }

@@ -44,11 +44,11 @@ enum RunbookPages {
         }
         for name in names {
             daemon.addPage(path + name) { _ in
-                // Of the package as it is now: it may have been upgraded since.
+                // The file is read for each request, because the package may have been upgraded.
                 guard let text = FileManager.default.contents(atPath: "\(folder)/\(name)") else {
                     return .text("not found\n", status: 404)
                 }
-                // Browsers show that, and would save what is called Markdown.
+                // Browsers display plain text, but would download Markdown.
                 return AdminResponse(contentType: "text/plain; charset=utf-8", body: Bytes(text))
             }
         }

@@ -12,7 +12,7 @@ import WireProtocol
 struct ScrapeTarget: Hashable, Encodable {
     /// As kvctl calls it.
     var name: String
-    /// Of its metrics.
+    /// The address that serves its metrics.
     var address: String
     var zone = ""
 
@@ -21,7 +21,7 @@ struct ScrapeTarget: Hashable, Encodable {
     func encode(to encoder: any Encoder) throws {
         var container = encoder.container(keyedBy: CodingKeys.self)
         try container.encode([address], forKey: .targets)
-        // For who relabels; Prometheus drops it otherwise.
+        // The label is available for relabelling; Prometheus drops it otherwise.
         let zone = zone.isEmpty ? [:] : ["__meta_rangekeeper_zone": zone]
         try container.encode(["instance": name].merging(zone) { $1 }, forKey: .labels)
     }

@@ -14,9 +14,9 @@ import SecurityCore
 import Trust
 import WireProtocol
 
-/// What one controller process needs to know.
+/// The validated settings of one controller process.
 struct ControllerServerSettings: Sendable {
-    /// What a person should look at.
+    /// Problems in the settings that do not prevent a start.
     var warnings: [String]
     var dataDirectory: String
     var redactsKeys = false
@@ -27,13 +27,13 @@ struct ControllerServerSettings: Sendable {
     var metadataRaft: MetadataRaftNode.Settings
     /// Nil when the metadata is not in etcd.
     var etcd: EtcdNode.Settings?
-    /// As the settings say, not as the last move does.
+    /// The backend that the settings name, which a migration may have superseded.
     var configured: MetadataBackendKind
     var configuredEtcd: (endpoints: [String], prefix: String)
-    /// What this controller keeps about moves, and where the metadata is by it.
+    /// This controller's records of migrations, and the backend that they select.
     var files: MoveFiles
     var startAction: MetadataStartAction
-    /// What this controller would use of etcd at other endpoints, below another prefix.
+    /// Returns the etcd settings for other endpoints and another prefix, with the configured credentials.
     var etcdAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
     var rpcAddress: SocketAddress
     var keyring: KeyringSettings
@@ -43,9 +43,9 @@ struct ControllerServerSettings: Sendable {
     var adminAddress: String
     /// `http` or `https`.
     var adminScheme: String
-    /// Nil when no backup is asked for.
+    /// Nil unless a metadata backup is configured.
     var backup: Backup?
-    /// Likewise of the data.
+    /// Nil unless a data backup is configured.
     var dataBackup: DataBackupDestination?
 
     struct Backup: Sendable {
@@ -152,7 +152,7 @@ extension ControllerServerSettings {
             do throws(DatabaseError) {
                 return try Self.etcd(settings, endpoints, prefix, data, address, admin)
             } catch {
-                // The settings lack a secret, not the caller.
+                // It is the settings that lack a credential, not the caller.
                 throw error.code == .unauthenticated
                     ? DatabaseError(.invalidRequest, error.message) : error
             }
@@ -160,8 +160,7 @@ extension ControllerServerSettings {
         if case .embedded = startAction { metadataRaft.mayFound = false }
     }
 
-    /// Under which the others know the controller whose directory this is; empty when it does not say, nil
-    /// for a new one.
+    /// The name stored in the data directory. It is empty if the directory records none, and nil for a new controller.
     private static func knownName(in data: String) -> String? {
         if let identity = try? MetadataRaftFiles.identity(in: data + "/quorum") {
             return identity.name
@@ -179,7 +178,7 @@ extension ControllerServerSettings {
 
     var backendKind: MetadataBackendKind { etcd == nil ? .embedded : .etcd }
 
-    /// What to change in the settings, which name a place that the metadata has left; nil when they do not.
+    /// Nil unless the settings name a backend that the metadata has left, and then what to change in them.
     var staleness: String? { MetadataStartAction.objection(to: configured, after: move) }
 
     /// Where others reach this controller.

@@ -1,4 +1,4 @@
-// When the certificates end that this controller shows to etcd, and believes it by.
+// Watches the expiry of this controller's etcd client certificate and of etcd's CA.
 
 import Cryptography
 import EtcdMetadata
@@ -9,11 +9,11 @@ import ReplicatedLog
 import Synchronization
 import SystemdSupport
 
-/// Reads the files again and again, for they are replaced under a running controller; off the loop and
-/// off the admin server's thread, for files may lie on something that hangs.
+/// Rereads the certificate files periodically, because they are replaced while the controller runs. It reads on a
+/// background thread, because their file system may hang.
 final class CertificateWatch {
     struct File: Sendable {
-        /// What the certificates in it are for, as the metric says it.
+        /// The value of the metric's label `use`.
         var use: String
         var path: String
     }
@@ -26,7 +26,7 @@ final class CertificateWatch {
     private let expiries: Expiries
     private var isReading = false
 
-    /// By file: when it ends, in seconds since 1970; 0 when that cannot be told.
+    /// The expiry of each file in seconds since 1970; 0 if it is unknown.
     private final class Expiries: Sendable {
         private let known: Mutex<[Int64]>
         init(_ count: Int) { known = Mutex(Array(repeating: 0, count: count)) }

@@ -7,10 +7,8 @@ import MetadataCore
 import ReplicatedLog
 import SystemdSupport
 
-/// The file `seen` beside the session's: one line of the cluster id in hexadecimal, the revision that the
-/// store had come to, and `etcd.prefix`. Written off the loop, by the loop's thread's order.
-///
-/// Revisions outlive every move of the metadata, so a lower one below the same prefix is an older state.
+/// The file `seen`, which has one line: the cluster ID in hexadecimal, the store's last revision, and `etcd.prefix`. It
+/// is written off the loop. Revisions survive every migration, so a lower one under the same prefix is an older state.
 final class EtcdMemory {
     struct Record: Hashable, Sendable {
         var cluster: UInt64
@@ -18,7 +16,7 @@ final class EtcdMemory {
         var prefix: String
     }
 
-    /// How old the note may be: what was lost since is not noticed after a restart.
+    /// The record may be this old, so a restart does not notice the loss of more recent changes.
     private static let interval = Nanoseconds.seconds(10)
 
     private let path: String
@@ -44,13 +42,13 @@ final class EtcdMemory {
         }
     }
 
-    /// Below which this controller found its metadata; nil when it has seen none.
+    /// The prefix under which this controller found its metadata; nil if it has seen none.
     static func knownPrefix(in directory: String) -> String? {
         let bytes = try? DurableFile.read(directory + "/seen")
         return bytes.flatMap { Record(String(decoding: $0, as: UTF8.self)) }?.prefix
     }
 
-    /// Notes what there is at the end; nil: what was noted stays.
+    /// Saves the final revision. If it is nil, the file stays as it is.
     func close(_ last: (cluster: UInt64, revision: Revision)?) {
         jobs.close()
         guard let last, last.cluster != 0 else { return }
@@ -58,13 +56,13 @@ final class EtcdMemory {
         if new != saved { try? DurableFile.replace(path, with: new.encode()) }
     }
 
-    /// Whether it is time for `see`.
+    /// Whether it is time for `record`.
     func isDue(_ now: Instant) -> Bool {
         guard !isWriting else { return false }
         return writtenAt.map { now - $0 >= Self.interval } ?? true
     }
 
-    /// Why what etcd holds cannot follow what was seen; nil when it can.
+    /// Nil if what etcd holds can be a successor of the saved state, and otherwise the reason why not.
     func objection(cluster: UInt64, revision: Revision) -> String? {
         guard let saved, saved.cluster != 0 else { return nil }
         let before =
@@ -81,7 +79,7 @@ final class EtcdMemory {
             + "\(revision.rawValue): \(before); was an older backup of etcd restored?"
     }
 
-    /// Notes what is there now.
+    /// Saves the current cluster and revision.
     func record(cluster: UInt64, revision: Revision, now: Instant) {
         let new = Record(cluster: cluster, revision: revision, prefix: prefix)
         guard cluster != 0, new != saved else { return }

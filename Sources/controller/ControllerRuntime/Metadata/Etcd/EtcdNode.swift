@@ -20,9 +20,9 @@ final class EtcdNode: MetadataBackend {
         /// Where nodes, routers and tools reach this controller.
         var address: String
         var adminAddress: String
-        /// How long after its death this controller counts as acting, in seconds.
+        /// How long this controller still counts as active after it has died, in seconds.
         var sessionSeconds: UInt64
-        /// For the lock, and the lease of the last session.
+        /// Holds the lock file and the lease ID of the last session.
         var directory: String
         /// The move that brought the metadata here, when there was one.
         var move: MetadataMove?
@@ -30,7 +30,7 @@ final class EtcdNode: MetadataBackend {
 
     private static let tickInterval = Nanoseconds.milliseconds(100)
     private static let beatInterval = Nanoseconds.milliseconds(500)
-    /// Between two looks at what stands below the prefix, while that is not what it should be.
+    /// The time between two inspections of the prefix, while its content is not usable.
     private static let inspectionInterval = Nanoseconds.milliseconds(500)
 
     private let settings: Settings
@@ -42,7 +42,7 @@ final class EtcdNode: MetadataBackend {
     private let session: EtcdSession
     private let sessionFile: String
     private let memory: EtcdMemory
-    /// What is in etcd follows from what this controller remembers.
+    /// The content of etcd is consistent with `memory`.
     private var isRecognized = false
     private let mailbox: Mailbox<Void>
     private var leaseWritten: UInt64 = 0
@@ -50,7 +50,7 @@ final class EtcdNode: MetadataBackend {
     private var leaderships: UInt64 = 0
     /// The create revision of the election key in which this controller leads.
     private var leadsIn: UInt64?
-    /// In which it was deposed, though its session does not know yet.
+    /// The election in which this controller was deposed, although its session does not know yet.
     private var lostIn: UInt64 = 0
     private var outageSince: Instant?
     private var loggedDuplicateName = ""
@@ -58,15 +58,16 @@ final class EtcdNode: MetadataBackend {
     private var isClosed = false
     private let transfer: EtcdTransfer
     private let jobs: BackgroundJobs
-    /// What stands below the prefix is metadata, or may become it.
+    /// The prefix holds metadata, or may be initialized.
     private var isValid = false
     private var isInspecting = false
-    /// What stands there is of no newer program, as far as etcd answers: this one may put its session there.
+    /// The prefix holds nothing from a newer release, or etcd did not respond. Only then may the session be written
+    /// there.
     private var hasInspected = false
     private var inspectAt = Instant.origin
-    /// What a move brings is not read before it counts.
+    /// Migrated metadata is not read before the migration is committed.
     private var isOpen: Bool { isValid || settings.move == nil }
-    /// Why it is not valid, as far as it was seen.
+    /// The reason why the content is not valid, if one is known.
     private var invalidity: String?
 
     var onChange: () -> Void = {}
@@ -200,7 +201,7 @@ final class EtcdNode: MetadataBackend {
     private func storeChanged() {
         if let failure = store.failure {
             if failure.code == .refused {
-                // The metadata has left: where to stands in etcd.
+                // The metadata was migrated away, and etcd holds its new location.
                 isValid = false
                 return inspectPrefix()
             }
@@ -208,7 +209,7 @@ final class EtcdNode: MetadataBackend {
             logLoss(failure)
         }
         if store.isLoaded { recognize() }
-        // Whoever acted is gone: no need to wait for the next beat.
+        // The active controller is gone, so there is no need to wait for the next heartbeat.
         if store.election == nil { beatAt = min(beatAt, loop.now) }
         if case .closed = store.fence, let leadsIn { lostIn = leadsIn }
         onChange()
@@ -216,7 +217,7 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: A history that is lost
 
-    /// Compares what is in etcd with what was there before this process, once, and notes it from then on.
+    /// Compares the content of etcd, once, with what an earlier process saw there.
     private func recognize() {
         guard !isRecognized, store.failure == nil else { return }
         if let objection = memory.objection(cluster: cluster, revision: store.state.revision) {
@@ -225,7 +226,7 @@ final class EtcdNode: MetadataBackend {
         isRecognized = true
     }
 
-    /// The process stays, to say so: whatever it decided now would contradict what nodes know.
+    /// The process stays up only to report the loss, because any decision would contradict what the nodes know.
     private func logLoss(_ failure: DatabaseError) {
         guard !isLossLogged else { return }
         isLossLogged = true
@@ -236,7 +237,7 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: Acting
 
-    /// Sees whether this controller may act, and says what there is to say.
+    /// Updates whether this controller may be active, and logs changes.
     private func checkLeadership() {
         rememberLease()
         logOutage()
@@ -287,7 +288,7 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: Moves
 
-    /// Sees what stands below the prefix: completes what a move brought here, and follows one that led away.
+    /// Inspects the prefix. It completes a migration to this backend, and follows one away from it.
     private func inspectPrefix() {
         guard !isInspecting, !isClosed, loop.now >= inspectAt else { return }
         isInspecting = true
@@ -303,13 +304,13 @@ final class EtcdNode: MetadataBackend {
         } _: { [unowned self] result in
             isInspecting = false
             guard !isClosed else { return }
-            // Of a newer program: nothing is to be changed there.
+            // The content is from a newer release and must not be changed.
             if case .failure(let error) = result, error.code == .invalidRequest {
                 return onFailure(error)
             }
             hasInspected = true
             switch result {
-            // The store says so too.
+            // The store reports this outage too.
             case .failure(let error) where error.code == .unavailable: return
             case .failure(let error): invalidity = error.message
             case .success(let content): judge(content)
@@ -321,7 +322,7 @@ final class EtcdNode: MetadataBackend {
     private func judge(_ content: EtcdTransfer.Content) {
         invalidity = nil
         switch content {
-        // Not where the store has seen since that the metadata left: a look that began before must not hide it.
+        // The store may have seen a migration since this inspection began, which must not be overridden.
         case .metadata: isValid = store.failure?.code != .refused
         case .nothing:
             guard let move = settings.move else {
@@ -375,8 +376,8 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: The lease of the last session
 
-    /// A process before this one on the same directory is gone, for it held the lock: its session is ended
-    /// at once, so that a restart need not wait for it.
+    /// An earlier process on this directory has ended, because this one holds the lock. Its session is revoked at once,
+    /// so that a restart need not wait for it to expire.
     private static func earlierLease(_ path: String) throws(DatabaseError) -> UInt64 {
         guard let bytes = try DurableFile.read(path) else { return 0 }
         return UInt64(String(decoding: bytes, as: UTF8.self)) ?? 0
@@ -388,7 +389,7 @@ final class EtcdNode: MetadataBackend {
         do throws(DatabaseError) {
             try DurableFile.replace(sessionFile, with: Bytes(String(leaseWritten).utf8))
         } catch {
-            // A restart waits for the session to end, nothing more.
+            // The only consequence is that a restart waits for the session to expire.
             log.warning(
                 "cannot save the etcd lease ID to disk; a restart will wait for the lease to expire",
                 [LogField("reason", error.message)])

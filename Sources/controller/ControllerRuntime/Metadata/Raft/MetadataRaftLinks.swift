@@ -32,7 +32,7 @@ final class MetadataRaftLink: RPCConnectionDelegate {
             hello: { [unowned links] in links.hello() }, delegate: self)
     }
 
-    /// What the other side said of itself; nil while there is no connection.
+    /// The peer's hello; nil while there is no connection.
     var peer: Hello? { client?.connection?.peer }
 
     /// Where the other side reaches this machine; nil while there is no connection.
@@ -60,7 +60,7 @@ final class MetadataRaftLink: RPCConnectionDelegate {
             isIntroduced = true
             lastError = nil
             links.introduced(self)
-        // What a standby tells whoever connects.
+        // A standby announces its role on every connection.
         case .standing: break
         default:
             throw DatabaseError(

@@ -1,4 +1,4 @@
-// The replicated metadata as a controller's server sees it.
+// Makes the embedded Raft group a `MetadataBackend`.
 
 import AdminAPI
 import ClusterReports
@@ -46,7 +46,7 @@ extension MetadataRaftNode: MetadataBackend {
 
     func updateMetrics() { metrics.update(replica, reachable: reachableCount) }
 
-    /// Hands the metadata group to the member that is furthest; false when there is none to.
+    /// Transfers the leadership to the live voter with the least lag. Returns false if there is none.
     func handOver() -> Bool {
         guard let replica, replica.isLeader else { return false }
         let voters = replica.core.membership.voters.map(\.replica)
@@ -83,7 +83,7 @@ extension MetadataRaftNode: MetadataBackend {
         }
     }
 
-    /// What was said by its address, or by who answers there.
+    /// Reports a foreign replica of this name, or else the last error of the connection.
     private func problem(of member: ControllerMember) -> String? {
         if let stray = strays(now: loop.now).first(where: { $0.place.name == member.name }) {
             let finding = describe(stray).finding(seenBy: settings.name)

@@ -1,4 +1,4 @@
-// What the replica of the metadata group wants done: records to the disk, messages to the others.
+// Carries out the replica's effects: it writes records to the disk and sends messages to the other members.
 
 import KVBase
 import MetadataCore

@@ -1,4 +1,4 @@
-// Whole images of the metadata on their way between controllers: a member that lags too far gets one.
+// Sends and installs snapshots of the metadata, for members that lag too far behind for the log.
 
 import EventLoop
 import KVBase
@@ -11,7 +11,7 @@ import Threads
 import WireProtocol
 
 extension MetadataRaftNode {
-    /// After a snapshot that found no room none is taken for so long.
+    /// After a snapshot could not be written for lack of resources, none is accepted for this long.
     private static let lackPause = Nanoseconds.seconds(10)
 
     func sendImage(to target: ReplicaID) {

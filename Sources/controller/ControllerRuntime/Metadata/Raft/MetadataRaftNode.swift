@@ -1,8 +1,6 @@
-// This controller's replica of the metadata group on its disk and its network: founding, joining,
-// the log, its own snapshots. Those that travel are in MetadataRaftNode+Images.swift.
-//
-// Threads: everything here runs on the loop's thread, except the log writer's and the background
-// jobs'. So a slow metadata disk delays answers that wait for it, and nothing else.
+// This controller's replica of the metadata group: bootstrap, joining, the log and local snapshots. Snapshot transfer
+// is in MetadataRaftNode+Snapshots.swift. Everything runs on the loop's thread except the log writer and the background
+// jobs, so a slow disk delays only the responses that wait for it.
 
 import BuildInfo
 import EventLoop
@@ -24,9 +22,9 @@ final class MetadataRaftNode {
         var address: String
         /// The founding members, this one included; empty for one alone.
         var peers: [Peer]
-        /// False where metadata was moved to: what is not there any more must not start over.
+        /// False after a migration to this backend, so that lost metadata is not replaced by a new cluster.
         var mayFound = true
-        /// Of the replica, and of the form for one process that it replaced.
+        /// The directories of the replica and of the single-process store that it replaced.
         var directory: String
         var olderDirectory: String
         var logStorage: any MetadataLogStorage = MetadataLogFiles()
@@ -40,11 +38,11 @@ final class MetadataRaftNode {
         var address: String
     }
 
-    /// A controller of this cluster with a copy of the metadata that is not of this group, when it last said so.
+    /// A controller of this cluster whose copy of the metadata belongs to another Raft group.
     struct Stray {
         var place: ControllerIntroduction.Place
         var heardAt: Instant
-        /// Its group was made after this one: it is this one that should not be there.
+        /// Its group was created after this one, so this controller is the outdated one.
         var isNewer: Bool
     }
 
@@ -57,7 +55,7 @@ final class MetadataRaftNode {
     let jobs: BackgroundJobs
     private(set) var links: MetadataRaftLinks
     private(set) var identity: MetadataRaftIdentity?
-    /// The closing of a level for which the directory is marked; 0 for none.
+    /// The upgrade finalization for which the directory is marked; 0 for none.
     private(set) var marked: UInt64 = 0
     private var isMarking = false
     /// The last write of the identity failed: the file may have its mark or that of `identity`.
@@ -76,28 +74,28 @@ final class MetadataRaftNode {
     private var durable: Mailbox<Result<UInt64, DatabaseError>>?
     var bytesSinceSnapshot = 0
     private var isWritingSnapshot = false
-    /// The log waited for room or descriptors at the last look.
+    /// At the last check, the log was waiting for disk space or descriptors.
     private var isHeldUp = false
 
     // Network.
     private var known: [ControllerIntroduction.Place] = []
-    /// As they introduced themselves here, the newest word of each.
+    /// The latest introduction of each controller that connected here.
     private var heard: [ControllerIntroduction.Place] = []
     private var rosterSeen = ControllerRoster()
     private var strays: [Stray] = []
     var senders: [MetadataSnapshotSender] = []
-    /// Whose image is being made. For look-up only.
+    /// The members for which a snapshot is being encoded. For look-up only.
     var encoding: Set<ReplicaID> = []
     var receiver: MetadataSnapshotReceiver?
-    /// Takes no snapshot of the leader's now.
+    /// No snapshot from the leader is accepted while this is set.
     var isInstalling = false
     var isChanged = false
     private var isClosed = false
-    /// What it waits for to become a member; empty before it knows.
+    /// What this controller waits for to become a member; empty until that is known.
     private(set) var waitReason = ""
-    /// After so long without an introduction it counts as gone.
+    /// A stray controller that has not introduced itself for this long counts as gone.
     private static let strayPatience = Nanoseconds.seconds(10)
-    /// Whom a first introduction did not reach (it was empty then) is tried again.
+    /// Introductions are repeated, because a controller without metadata may have ignored the first.
     private static let introductionInterval = Nanoseconds.milliseconds(250)
     private var introducedAt = Instant.origin
 
@@ -177,7 +175,7 @@ final class MetadataRaftNode {
 
     // MARK: Founding and opening
 
-    /// The cluster id in a state of the form for one process; a new one when there is none yet.
+    /// The cluster ID in the state of a single-process store, or a new ID if it has none.
     private static func cluster(in state: RevisionedState) throws(DatabaseError) -> UInt64 {
         guard let record = state.get(Bytes("controller/cluster".utf8)) else {
             return Host.randomSeed()
@@ -228,7 +226,7 @@ final class MetadataRaftNode {
             opened.restored.membership.all.count == 1
             && !opened.restored.entries.contains { $0.kind == .membership }
         let tuning = settings.tuning
-        // One that is alone promised nothing to anyone: no need to wait for promises to run out.
+        // A sole member has made no lease promises, so it need not wait for them to expire.
         let now = loop.now
         let since =
             isAlone ? Instant(nanoseconds: (now - .origin - tuning.leaseDuration).count) : now
@@ -242,7 +240,7 @@ final class MetadataRaftNode {
         if isAlone { store.handle(.replication(.nominate(replica.core.term.next()))) }
     }
 
-    /// All founding members are there and empty: nothing was ever founded.
+    /// Bootstraps the group once all initial members are connected and have no metadata.
     private func maybeFound() {
         guard store == nil, isFounder, settings.mayFound else { return }
         for peer in settings.peers where peer.name != settings.name {
@@ -285,7 +283,7 @@ final class MetadataRaftNode {
     func mark(_ level: FormatVersion, for number: UInt64) {
         guard let identity, let replica else { return }
         let known = identity.mark?.level ?? FormatVersion.first.rawValue
-        // After a start this copy shows the level of its snapshot: what came later is in the log only.
+        // After a start, this copy shows the format version of its snapshot, because later changes are only in the log.
         let isCaughtUp =
             replica.core.leader != .none && replica.core.membership.isVoter(replica.id)
             && replica.image.position == replica.core.lastPosition
@@ -366,8 +364,8 @@ final class MetadataRaftNode {
         }
     }
 
-    /// Why this controller stores nothing: its disk is full, or it has no descriptor left. It passes by itself. One
-    /// that leads all the same is needed for a majority.
+    /// Set while the log cannot be written for lack of disk space or descriptors, which is transient. A controller that
+    /// still leads in this state is needed for a majority.
     var resourceShortage: DatabaseError? {
         replica?.stands(at: loop.now) == true ? replicated?.pace.obstacle : nil
     }
@@ -425,7 +423,7 @@ final class MetadataRaftNode {
 
     // MARK: Network
 
-    /// Dials whom the roster names, or, before there is one, whom a welcome named.
+    /// Connects to the members of the roster or, before there is one, to those that the leader's welcome named.
     private func followRoster() {
         guard let replica, let identity else { return }
         let roster = replica.image.roster
@@ -440,8 +438,8 @@ final class MetadataRaftNode {
         isChanged = true
     }
 
-    /// Dials whom the roster names, and who introduced itself where the roster does not say so yet: a
-    /// copy that is behind learns from the leader that it cannot know.
+    /// Also connects to controllers that introduced themselves but are not in the roster, because a lagging copy may
+    /// not know the leader yet.
     private func dial(_ identity: MetadataRaftIdentity) {
         var places = known
         for place in heard {
@@ -490,8 +488,8 @@ final class MetadataRaftNode {
         for sender in senders where sender.target == link.place.replica { end(sender, false) }
     }
 
-    /// A controller dialled and said who it is. The replica it speaks for from now on; nil when this
-    /// controller cannot listen to it yet.
+    /// Handles the introduction of a controller that connected. Returns its replica, or nil if its messages cannot be
+    /// accepted yet.
     func receive(
         _ introduction: ControllerIntroduction, on connection: RPCConnection
     ) throws(DatabaseError) -> ReplicaID? {
@@ -546,7 +544,7 @@ final class MetadataRaftNode {
         strays.filter { now - $0.heardAt < Self.strayPatience }
     }
 
-    /// Becomes the replica that the leader says, when this directory is empty.
+    /// Becomes the replica that the leader assigns, if this directory is empty.
     private func adopt(
         _ introduction: ControllerIntroduction, _ levels: FormatVersionRange
     ) throws(DatabaseError) {
@@ -563,7 +561,7 @@ final class MetadataRaftNode {
                     + Shell.kvctl("controller remove", settings.name)
                     + ", then kvctl controller add")
         }
-        // What comes from the others may be of their level.
+        // The other members may send data in their format version.
         let mark = FormatVersionMarker(level: levels.lowest, version: BuildInfo.version)
         let adopted = MetadataRaftIdentity(
             cluster: introduction.cluster, replica: target.replica, name: settings.name,

@@ -66,7 +66,7 @@ struct MetadataSnapshotReceiver {
 
     var isComplete: Bool { UInt64(bytes.count) == total }
 
-    /// Takes the chunk when it is the next one; returns where the next one starts.
+    /// Ignores the chunk unless it is the next one. Returns the offset of the next expected chunk.
     mutating func append(_ chunk: MetadataChunk) -> UInt64 {
         if chunk.offset == UInt64(bytes.count), chunk.total == total,
             UInt64(bytes.count + chunk.bytes.count) <= total
