@@ -363,8 +363,7 @@ final class ControllerServer: LoopService {
         health.standDown()
         metrics.standDown()
         securityMetrics.standDown()
-        log.notice(
-            "stands by", [LogField("reason", reason.message)], event: .controllerStandsBy)
+        log.notice("stands by", [LogField("reason", reason.message)], event: .controllerStandsBy)
         for session in sessions.values { session.sendRole(of: core) }
     }
 

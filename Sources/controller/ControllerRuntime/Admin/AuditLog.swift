@@ -38,9 +38,7 @@ final class AuditLog {
     private var cache = AuditedCommands()
     private var failedLogins = FailedLogins()
 
-    init(core: CoreDriver) {
-        self.core = core
-    }
+    init(core: CoreDriver) { self.core = core }
 
     func standDown() {
         (open, finished, cache, failedLogins) = ([:], [], AuditedCommands(), FailedLogins())
@@ -165,8 +163,7 @@ final class AuditLog {
         done text: String = ""
     ) {
         guard
-            let request = open.removeValue(
-                forKey: .init(connection: connection, token: token))
+            let request = open.removeValue(forKey: .init(connection: connection, token: token))
         else { return }
         let text =
             error.map { $0.code == .refused ? $0.message : "\($0.code): \($0.message)" } ?? text
@@ -239,15 +236,12 @@ final class AuditLog {
     // MARK: Reading
 
     /// Reads the log after everything that was submitted before, or fails the call.
-    func read(
-        _ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void
-    ) {
+    func read(_ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void) {
         guard let store = core.backend.metadata else { return call.fail(core.notActing) }
         store.range(prefix: AuditEntry.storePrefix) { [unowned self] in
             guard let head = core.controller?.auditHead else { return call.fail(core.notActing) }
             guard case .success(let snapshot) = $0 else {
-                return call.fail(
-                    DatabaseError(.unavailable, "the metadata store does not answer"))
+                return call.fail(DatabaseError(.unavailable, "the metadata store does not answer"))
             }
             body(snapshot.records, head)
         }

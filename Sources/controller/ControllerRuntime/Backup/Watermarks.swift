@@ -17,9 +17,7 @@ final class Watermarks {
 
     private let core: CoreDriver
 
-    init(core: CoreDriver) {
-        self.core = core
-    }
+    init(core: CoreDriver) { self.core = core }
 
     /// Makes idle groups log a watermark. A request for a flush or drop asks again while it waits: a group may have no
     /// leader yet, or one whose clock has not reached the time of another group's flush.

@@ -21,8 +21,7 @@ final class ConsoleJobs {
         _ completion: @escaping (Result<Value, DatabaseError>) -> Void
     ) throws(DatabaseError) {
         guard waiting < Self.waitingMax else {
-            throw DatabaseError(
-                .overloaded, "\(waiting) requests are already queued; \(instead)")
+            throw DatabaseError(.overloaded, "\(waiting) requests are already queued; \(instead)")
         }
         waiting += 1
         jobs.run(name, body) { [unowned self] in

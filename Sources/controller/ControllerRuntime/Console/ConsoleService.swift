@@ -124,8 +124,7 @@ final class ConsoleService {
     private func session(_ request: ConsoleRequest, of cluster: UInt64) {
         let (asked, reply) = (request.request, request.reply)
         guard let login: ConsoleLogin = try? AdminJSON.decode(asked.body) else {
-            return reply.send(
-                .failure(DatabaseError(.invalidRequest, "invalid login request")))
+            return reply.send(.failure(DatabaseError(.invalidRequest, "invalid login request")))
         }
         if login.end == true {
             if let holder = ticketHolder(asked, of: cluster) {

@@ -28,8 +28,7 @@ struct DaemonPages {
         let (pages, silent) = DaemonPage.read(
             path, of: daemons, identity: identity, timeout: timeoutSeconds)
         if pages.isEmpty, let first = silent.first {
-            throw DatabaseError(
-                .unavailable, "no daemon responds; \(first.name): \(first.reason)")
+            throw DatabaseError(.unavailable, "no daemon responds; \(first.name): \(first.reason)")
         }
         return (pages, silent)
     }

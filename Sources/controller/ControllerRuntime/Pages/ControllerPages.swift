@@ -29,8 +29,7 @@ final class ControllerPages: Sendable {
                 guard let known = targets.withLock({ $0[job] }) else {
                     return .text("not known yet\n", status: 503)
                 }
-                return AdminResponse(
-                    contentType: "application/json", body: AdminJSON.encode(known))
+                return AdminResponse(contentType: "application/json", body: AdminJSON.encode(known))
             }
         }
         RunbookPages.add(to: daemon)

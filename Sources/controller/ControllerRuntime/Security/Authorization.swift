@@ -64,8 +64,7 @@ extension SecurityState {
         }
         let name = identity.name
         guard let user = self.user(named: name), user.isEnabled else {
-            return DatabaseError(
-                .unauthenticated, "there is no user \(name), or it is disabled")
+            return DatabaseError(.unauthenticated, "there is no user \(name), or it is disabled")
         }
         return DatabaseError(
             .refused,

@@ -64,8 +64,7 @@ final class RootSecretExchange {
     }
 
     private func ownStatus() -> SealView {
-        SealView(
-            name: core.name, number: keyring.state.number, signs: signers.keys.sorted())
+        SealView(name: core.name, number: keyring.state.number, signs: signers.keys.sorted())
     }
 
     /// Sends the root secret to controllers that cannot sign for all CAs that this one can, and

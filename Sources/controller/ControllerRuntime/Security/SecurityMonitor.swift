@@ -67,8 +67,7 @@ final class SecurityMonitor {
         let state = controller.security.state
         offerInitialState()
         recordUnauthenticatedPeers()
-        metrics.update(
-            controller.security, clock: EventLoop.wallClockMillis())
+        metrics.update(controller.security, clock: EventLoop.wallClockMillis())
         guard state.number > 0 else { return }
         let members = members(state)
         core.step(.securityMembers(members))

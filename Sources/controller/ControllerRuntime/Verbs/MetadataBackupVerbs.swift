@@ -35,8 +35,7 @@ struct MetadataBackupVerbs {
 
     func listBackup(_ call: APICall<API.ListBackup>) throws(DatabaseError) {
         try start(call) { (archive, _) throws(DatabaseError) in
-            BackupListView(
-                try archive.catalog(), destination: archive.destination.description)
+            BackupListView(try archive.catalog(), destination: archive.destination.description)
         }
     }
 

@@ -222,9 +222,7 @@ struct SecurityVerbs {
     }
 
     /// Passwords arrive as verifiers. A controller sees the plaintext only at login.
-    private func password(
-        _ request: API.ChangeUser
-    ) throws(DatabaseError) -> UserChange.Password {
+    private func password(_ request: API.ChangeUser) throws(DatabaseError) -> UserChange.Password {
         let verifier = try request.secret.map { (text) throws(DatabaseError) in
             try HexText.decode(text)
         }

@@ -108,9 +108,7 @@ struct TableVerbs {
     }
 
     /// The options of a quorum table; nil for other tables.
-    private func quorum(
-        _ arguments: API.CreateTable
-    ) throws(DatabaseError) -> QuorumTableOptions? {
+    private func quorum(_ arguments: API.CreateTable) throws(DatabaseError) -> QuorumTableOptions? {
         switch arguments.consistency ?? "leader" {
         case "leader": return nil
         case "quorum": break

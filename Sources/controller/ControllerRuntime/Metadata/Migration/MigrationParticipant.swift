@@ -94,8 +94,7 @@ final class MigrationParticipant {
                 var final = state
                 final.apply(.changes(changes), now: now)
                 let written = try files.prepare(move, name: name, state: final)
-                return PreparedView(
-                    records: written.records.count, digest: MoveDigest.of(written))
+                return PreparedView(records: written.records.count, digest: MoveDigest.of(written))
             } _: {
                 completion($0)
             }
