@@ -1,5 +1,4 @@
-// Work on the backup that operators ask for and that takes its time: a tool starts a job and asks for
-// it until it has ended.
+// Long-running backup work that operators request. A tool starts a job and polls it until it has ended.
 
 import AdminAPI
 import EventLoop
@@ -17,7 +16,7 @@ final class JobProgress: Sendable {
     }
 
     /// Throws if the job was cancelled.
-    func goOn(done: Int, total: Int) throws(DatabaseError) {
+    func advance(done: Int, total: Int) throws(DatabaseError) {
         set(done: done, total: total)
         guard !state.withLock({ $0.isStopped }) else {
             throw DatabaseError(.notLeader, "the backup job was cancelled")
@@ -27,7 +26,7 @@ final class JobProgress: Sendable {
     func stop() { state.withLock { $0.isStopped = true } }
 }
 
-/// The newest jobs. On the loop's thread.
+/// Holds the newest jobs and their results. Confined to the event loop thread.
 final class BackupJobs {
     private struct Job {
         var id: UInt64
@@ -61,8 +60,8 @@ final class BackupJobs {
     }
 
     func end(_ id: UInt64, _ outcome: Result<JSONValue, DatabaseError>) {
-        guard let place = jobs.firstIndex(where: { $0.id == id }) else { return }
-        jobs[place].outcome = outcome
+        guard let index = jobs.firstIndex(where: { $0.id == id }) else { return }
+        jobs[index].outcome = outcome
     }
 
     func view(_ id: UInt64) throws(DatabaseError) -> BackupJobView<JSONValue> {

@@ -1,5 +1,4 @@
-// Keeps the backup of the metadata up to date, on a thread of its own: whatever the destination does,
-// the controller's loop is not delayed.
+// Keeps the metadata backup up to date on its own thread, so that a slow destination never delays the event loop.
 
 import DataBackup
 import EventLoop
@@ -12,15 +11,15 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// The loop feeds it with events while the controller acts; it asks the loop for a watch and for
-/// snapshots.
+/// Writes the metadata backup. The loop feeds it events while the controller is active, and it asks the loop for a
+/// watch and for snapshots.
 final class BackupService: Sendable {
-    /// From the thread to the loop. `session` is that of the `begin` it belongs to.
-    enum Wish: Sendable {
-        /// Events from this revision on; nil: none before a snapshot.
+    /// A message from the thread to the loop. `session` is the number that `begin` returned.
+    enum Request: Sendable {
+        /// Requests the events from this revision on, or, if it is nil, only those after the next snapshot.
         case watch(session: UInt64, from: Revision?)
         case snapshot(session: UInt64)
-        /// What `force` was called for has ended.
+        /// The work that `force` requested has ended.
         case forced(job: UInt64, DatabaseError?)
     }
 
@@ -28,7 +27,7 @@ final class BackupService: Sendable {
     struct Status: Sendable {
         var isRunning = false
         var writer = BackupWriter.Status()
-        /// The oldest change that is not in the backup came then; nil: it holds everything.
+        /// When the oldest change that the backup lacks arrived; nil if it lacks none.
         var behindSince: Instant?
         /// In milliseconds since 1970.
         var lastSuccess: UInt64 = 0
@@ -43,15 +42,15 @@ final class BackupService: Sendable {
 
     private struct Inbox {
         var session: UInt64 = 0
-        /// Nil while this controller does not act.
+        /// Nil on a standby.
         var cluster: UInt64?
         var events: [BackupEvent] = []
-        /// When the first of them came.
+        /// When the first of the events arrived.
         var since: Instant?
         var changeCount = 0
-        /// Events before this revision were dropped since the thread looked.
+        /// Events before this revision were dropped since the thread last read the inbox.
         var lostBefore: Revision?
-        /// The last events of the session before, which the thread had not taken when it ended.
+        /// The last events of the previous session, which the thread had not read when that session ended.
         var rest: (session: UInt64, events: [BackupEvent]) = (0, [])
         var refusal: DatabaseError?
         var snapshot: (@Sendable () -> MetadataSnapshot)?
@@ -59,15 +58,15 @@ final class BackupService: Sendable {
         var isClosing = false
     }
 
-    /// Changes that wait for the thread; beyond it they are dropped, and a snapshot closes the gap.
+    /// If more changes wait for the thread, they are dropped and a snapshot closes the gap.
     private static let changesMax = 100_000
     /// A change waits this long for others to be stored with it: the greater part of the recovery
     /// point of 1 s.
     private static let gatherTime = Nanoseconds.milliseconds(400)
     private static let retryPauseMin = Nanoseconds.milliseconds(250)
     private static let retryPauseMax = Nanoseconds.seconds(15)
-    /// Between two looks whether the destination still holds what was stored there.
-    private static let lookInterval = Nanoseconds.seconds(30)
+    /// The time between two checks that the destination still holds what was stored there.
+    private static let checkInterval = Nanoseconds.seconds(30)
 
     /// A new cluster finalizes its format version within this time, so a shorter wait is no failure.
     private static let formatPatience = Nanoseconds.seconds(10)
@@ -79,7 +78,7 @@ final class BackupService: Sendable {
     private let wanted: Mutex<BackupSettings>
     private let log: ComponentLog
     let metrics: BackupMetrics
-    private let mailbox: Mailbox<Wish>
+    private let mailbox: Mailbox<Request>
     private let inbox = Mutex(Inbox())
     private let wakeUp = TimedSignal()
     private let published = Mutex(Status())
@@ -90,14 +89,14 @@ final class BackupService: Sendable {
     init(
         to destination: any ObjectStore, keys: ArchiveKeys = .none, settings: BackupSettings,
         loop: EventLoop,
-        log: ComponentLog, metrics: BackupMetrics, receive: @escaping (Wish) -> Void
+        log: ComponentLog, metrics: BackupMetrics, receive: @escaping (Request) -> Void
     ) throws(DatabaseError) {
         archive = BackupArchive(destination, keys: keys)
         awaitsFormat = Atomic(!keys.isEmpty)
         wanted = Mutex(settings)
         self.log = log
         self.metrics = metrics
-        mailbox = loop.makeMailbox(capacity: 64) { for wish in $0 { receive(wish) } }
+        mailbox = loop.makeMailbox(capacity: 64) { for request in $0 { receive(request) } }
         let started = try NamedThread(name: "backup") { [self] in run() }
         thread.withLock { $0 = started }
     }
@@ -106,7 +105,7 @@ final class BackupService: Sendable {
 
     var status: Status { published.withLock { $0 } }
 
-    /// Of the snapshot that is being stored; nil when none is.
+    /// Nil unless a snapshot is being stored.
     var progress: BackupProgress? { storing.withLock { $0 } }
 
     /// Changes take effect with whatever the thread does next.
@@ -121,10 +120,10 @@ final class BackupService: Sendable {
         }
     }
 
-    /// This controller acts. Answers the session's number.
+    /// Starts a session when this controller becomes active, and returns its number.
     func begin(cluster: UInt64) -> UInt64 {
         metrics.keeping.isOn = true
-        return tell { inbox in
+        return send { inbox in
             inbox = Inbox(
                 session: inbox.session + 1, cluster: cluster, rest: inbox.rest,
                 forced: inbox.forced)
@@ -132,10 +131,10 @@ final class BackupService: Sendable {
         }
     }
 
-    /// It acts no more. What waits is still stored, if that succeeds at once.
+    /// Ends the session. Pending events are still stored, if the first attempt succeeds.
     func end() {
         metrics.keeping.isOn = false
-        tell { inbox in
+        send { inbox in
             let events = inbox.lostBefore == nil ? inbox.events : []
             inbox = Inbox(
                 session: inbox.session + 1, rest: (inbox.session, events), forced: inbox.forced)
@@ -143,7 +142,7 @@ final class BackupService: Sendable {
     }
 
     func append(_ event: BackupEvent) {
-        tell { inbox in
+        send { inbox in
             guard inbox.cluster != nil else { return }
             if inbox.changeCount + event.changes.count > Self.changesMax {
                 inbox.events = []
@@ -156,9 +155,9 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Events before `revision`, from which on they come now, cannot be had any more.
+    /// Reports that the events before `revision` are no longer available.
     func loseEvents(before revision: Revision) {
-        tell { inbox in
+        send { inbox in
             inbox.events = []
             inbox.changeCount = 0
             inbox.lostBefore = revision
@@ -166,19 +165,19 @@ final class BackupService: Sendable {
     }
 
     /// The backup cannot be continued by this cluster.
-    func refuse(_ error: DatabaseError) { tell { $0.refusal = error } }
+    func refuse(_ error: DatabaseError) { send { $0.refusal = error } }
 
-    /// The answer to a wish for a snapshot; `make` is called on the thread.
-    func take(snapshot make: @escaping @Sendable () -> MetadataSnapshot) {
-        tell { $0.snapshot = make }
+    /// Responds to a request for a snapshot. `make` is called on the backup's thread.
+    func supply(snapshot make: @escaping @Sendable () -> MetadataSnapshot) {
+        send { $0.snapshot = make }
     }
 
     /// Stores everything and a snapshot now; `.forced` follows.
-    func force(job: UInt64) { tell { $0.forced.append(job) } }
+    func force(job: UInt64) { send { $0.forced.append(job) } }
 
     /// Ends the thread.
     func close() {
-        tell { $0.isClosing = true }
+        send { $0.isClosing = true }
         destination.abort()
         let ending = thread.withLock { thread in
             defer { thread = nil }
@@ -187,7 +186,7 @@ final class BackupService: Sendable {
         ending?.join()
     }
 
-    private func tell<Answer>(_ body: (inout Inbox) -> Answer) -> Answer {
+    private func send<Answer>(_ body: (inout Inbox) -> Answer) -> Answer {
         let answer = inbox.withLock { body(&$0) }
         wakeUp.signal()
         return answer
@@ -204,15 +203,15 @@ final class BackupService: Sendable {
         var snapshot: (@Sendable () -> MetadataSnapshot)?
         var refusal: DatabaseError?
         var forced: [UInt64] = []
-        /// To be told when the status that they led to is published.
+        /// These are reported once the status that reflects them is published.
         var ended: [(job: UInt64, error: DatabaseError?)] = []
         var behindSince: Instant?
-        var lookAt = Instant.origin
-        /// What was stored and is not there any more; nil when all is.
+        var checkAt = Instant.origin
+        /// Describes stored objects that have disappeared; nil if none have.
         var loss: String?
-        /// What a new snapshot makes surplus is to be looked for.
+        /// A new snapshot may have made older objects obsolete.
         var isPruningDue = false
-        /// After a failure nothing is tried before.
+        /// After a failure, nothing is tried before this time.
         var retryAt: Instant?
         var retryPause = BackupService.retryPauseMin
         var lastSuccess: UInt64 = 0
@@ -223,8 +222,8 @@ final class BackupService: Sendable {
         var objects: UInt64 = 0
     }
 
-    /// In milliseconds since 1970: for what is stored, and how old that is. What is due here goes by the clock that
-    /// nobody sets, or a backup would stand still for as long as a clock was set back.
+    /// Milliseconds since 1970, used only to date what is stored. Schedules use the monotonic clock, or the backup
+    /// would stall after the wall clock was set back.
     private static var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }
 
     private func run() {
@@ -238,7 +237,7 @@ final class BackupService: Sendable {
                 end(&work, DatabaseError(.notLeader, "this controller is a standby"))
             } else if EventLoop.monotonicNow() >= work.retryAt ?? .origin {
                 attempt(&work)
-                if work.retryAt == nil { makeRoom(&work) }
+                if work.retryAt == nil { prune(&work) }
             }
             publish(&work)
             for ended in work.ended { post(.forced(job: ended.job, ended.error)) }
@@ -251,10 +250,10 @@ final class BackupService: Sendable {
         work.forced = []
     }
 
-    /// Takes over what the loop has told; false at the end.
+    /// Moves the inbox into `work`. Returns false when the service is closing.
     private func receive(_ work: inout Work) -> Bool {
-        let told = inbox.withLock { inbox in
-            let told = inbox
+        let received = inbox.withLock { inbox in
+            let received = inbox
             inbox.events = []
             inbox.since = nil
             inbox.changeCount = 0
@@ -263,39 +262,39 @@ final class BackupService: Sendable {
             inbox.snapshot = nil
             inbox.refusal = nil
             inbox.forced = []
-            return told
+            return received
         }
-        if told.session != work.session { finish(&work, told.rest) }
-        guard !told.isClosing else { return false }
-        if told.session != work.session {
+        if received.session != work.session { finish(&work, received.rest) }
+        guard !received.isClosing else { return false }
+        if received.session != work.session {
             let (forced, lastSuccess) = (work.forced, work.lastSuccess)
             let failures = work.failures
-            work = Work(session: told.session, forced: forced, lastSuccess: lastSuccess)
+            work = Work(session: received.session, forced: forced, lastSuccess: lastSuccess)
             work.failures = failures
-            work.writer = told.cluster.map {
+            work.writer = received.cluster.map {
                 BackupWriter(archive, cluster: $0, settings: settings)
             }
         }
         work.writer?.settings = settings
-        work.forced += told.forced
-        if let refusal = told.refusal { work.refusal = refusal }
-        if let revision = told.lostBefore { work.writer?.loseEvents(before: revision) }
-        for event in told.events { work.writer?.append(event) }
-        if let snapshot = told.snapshot { work.snapshot = snapshot }
+        work.forced += received.forced
+        if let refusal = received.refusal { work.refusal = refusal }
+        if let revision = received.lostBefore { work.writer?.loseEvents(before: revision) }
+        for event in received.events { work.writer?.append(event) }
+        if let snapshot = received.snapshot { work.snapshot = snapshot }
         if let writer = work.writer, writer.isBehind || work.refusal != nil {
-            work.behindSince = work.behindSince ?? told.since ?? EventLoop.monotonicNow()
+            work.behindSince = work.behindSince ?? received.since ?? EventLoop.monotonicNow()
         }
         return true
     }
 
-    /// Stores what a session that has ended left. Whoever acts next stores what this does not.
+    /// Stores the last events of a session that has ended. If that fails, the next active controller stores them.
     private func finish(_ work: inout Work, _ rest: (session: UInt64, events: [BackupEvent])) {
         guard rest.session == work.session, work.problem == nil, work.refusal == nil else { return }
         for event in rest.events { work.writer?.append(event) }
         try? work.writer?.flush()
     }
 
-    /// Does what is due; after a failure nothing for a while.
+    /// Does the work that is due, and backs off after a failure.
     private func attempt(_ work: inout Work) {
         do throws(DatabaseError) {
             try proceed(&work, now: EventLoop.monotonicNow())
@@ -323,9 +322,9 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Nothing hangs on it: what may not be deleted or cannot be put together stays as it is, and
-    /// is tried again when the next snapshot is due.
-    private func makeRoom(_ work: inout Work) {
+    /// A failure is harmless: objects that cannot be deleted or merged stay, and are tried again with the next
+    /// snapshot.
+    private func prune(_ work: inout Work) {
         let now = Self.wallClock
         do throws(DatabaseError) {
             if work.writer?.isMerging == true {
@@ -359,7 +358,7 @@ final class BackupService: Sendable {
         if !work.hasBegun {
             let from = try work.writer?.begin() ?? nil
             work.hasBegun = true
-            work.lookAt = now + Self.lookInterval
+            work.checkAt = now + Self.checkInterval
             post(.watch(session: work.session, from: from))
         }
         if let make = work.snapshot {
@@ -372,9 +371,9 @@ final class BackupService: Sendable {
             end(&work, nil)
             work.isPruningDue = true
         }
-        if now >= work.lookAt {
-            if try work.writer?.look() == false { note(lossIn: &work) }
-            work.lookAt = now + Self.lookInterval
+        if now >= work.checkAt {
+            if try work.writer?.look() == false { record(lossIn: &work) }
+            work.checkAt = now + Self.checkInterval
         }
         let isDue = work.behindSince.map { now >= $0 + Self.gatherTime } ?? true
         if isDue || !work.forced.isEmpty { try work.writer?.flush() }
@@ -391,7 +390,7 @@ final class BackupService: Sendable {
         }
     }
 
-    private func note(lossIn work: inout Work) {
+    private func record(lossIn work: inout Work) {
         let loss = DatabaseError(
             .storageFailed,
             "the backup objects in \(destination.description) are missing: they were "
@@ -403,9 +402,9 @@ final class BackupService: Sendable {
             "objects are missing from the metadata backup", [LogField("reason", loss.message)])
     }
 
-    private func post(_ wish: Wish) {
-        // Full only while the loop stands still for long, or when it has ended.
-        while !mailbox.post(wish), !inbox.withLock({ $0.isClosing }) { usleep(10_000) }
+    private func post(_ request: Request) {
+        // The mailbox is full only if the loop has stalled or ended.
+        while !mailbox.post(request), !inbox.withLock({ $0.isClosing }) { usleep(10_000) }
     }
 
     private func publish(_ work: inout Work) {

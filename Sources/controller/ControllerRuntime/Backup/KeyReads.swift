@@ -55,7 +55,7 @@ final class KeyReads {
     }
 
     /// `mayRead` applies to the page after this one.
-    func takePage(
+    func popPage(
         for connection: ConnectionID, mayRead: @escaping Filter
     ) throws(DatabaseError) -> KeyPageView {
         guard let read = reads[connection] else {
@@ -131,7 +131,7 @@ final class KeyReads {
                     failures += 1
                     if error.code == .unavailable {
                         // The latest writes may still be on their way to the backup.
-                        guard now - firstFailure < ControllerServer.planPatience else {
+                        guard now - firstFailure < Watermarks.patience else {
                             throw error
                         }
                         usleep(250_000)

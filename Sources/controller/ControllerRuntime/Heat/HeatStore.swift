@@ -11,20 +11,21 @@ import SystemdSupport
 import Threads
 
 final class HeatStore {
-    /// About the bytes of one answer to another controller.
+    /// The approximate size of one response to another controller.
     private static let copyBytesMax = 256 << 10
-    /// Before the file is tried again.
+    /// The time before a failed read of the file is retried.
     private static let readInterval = Nanoseconds.seconds(60)
     private static let saveInterval = Nanoseconds.seconds(300)
     private static let askInterval = Nanoseconds.seconds(15)
-    /// Questions that wait; beyond it they are refused.
+    private static let copyTimeout = Nanoseconds.seconds(5)
+    /// Further queries are refused while this many wait.
     private static let waitingMax = 16
 
-    /// Said by a controller that can read what nodes served, and what clients asked for.
+    /// A controller sends these to show that it can read per-node and per-client history.
     private static let byNode = "node"
     private static let clientKind = "client"
 
-    /// Another controller, as far as its copy goes.
+    /// The state of replication from another controller.
     private struct Peer {
         var mark: String?
         var askedAt: Instant
@@ -37,9 +38,9 @@ final class HeatStore {
     private let loop: EventLoop
     private let log: ComponentLog
     private let jobs: BackgroundJobs
-    /// Of their own, for a disk may stall.
+    /// File access has its own queue, because a disk may stall.
     private let files: BackgroundJobs
-    /// When the file is read; never again once that has succeeded, or what is there cannot be read.
+    /// When to read the file next. It is never read again after a success, or if it is damaged or newer.
     private var readsAt = Instant.origin
     private var savedAt: Instant
     private var waiting = 0
@@ -48,14 +49,15 @@ final class HeatStore {
     private final class HistoryBox: Sendable {
         private struct State {
             var history = HeatHistory()
-            /// Nil until it was read, and for good when a later version wrote it, which will find there what it left.
+            /// Nil until the file was read. It stays nil if a later release wrote the file, which is then left
+            /// untouched.
             var file: HeatFile?
-            /// That the file has.
+            /// The newest change that the file holds.
             var savedChange: UInt64 = 0
         }
 
         private let state = Mutex(State())
-        /// What this process calls its copy.
+        /// Identifies this process's copy of the history.
         private let name = Host.randomSeed()
 
         var value: HeatHistory { state.withLock { $0.history } }
@@ -70,7 +72,7 @@ final class HeatStore {
         }
 
         func read(_ file: HeatFile) throws(DatabaseError) {
-            // One that is damaged does not cost the others, and is rewritten.
+            // A damaged file does not prevent reading the others, and is rewritten.
             var damage: DatabaseError?
             for kind in HeatFile.kinds {
                 do throws(DatabaseError) { add(try file.of(kind).read()) } catch {
@@ -82,7 +84,7 @@ final class HeatStore {
             if let damage { throw damage }
         }
 
-        /// Writes everything, unless the file has it.
+        /// Writes the whole history, unless the file is up to date.
         func save() throws(DatabaseError) {
             let due = state.withLock { state -> (file: HeatFile, records: [HeatRecord])? in
                 guard let file = state.file, state.history.newestChange > state.savedChange else {
@@ -124,7 +126,7 @@ final class HeatStore {
         savedAt = loop.now
     }
 
-    /// Keeps what is not in the file yet.
+    /// Saves what the file lacks.
     func close() {
         jobs.close()
         files.close()
@@ -133,7 +135,7 @@ final class HeatStore {
 
     // MARK: The file
 
-    /// Twice a second. `cluster`: 0 as long as it is not known.
+    /// Called twice a second. `cluster` is 0 until it is known.
     func advance(cluster: UInt64) {
         if cluster != 0, loop.now >= readsAt {
             readsAt = .distantFuture
@@ -145,7 +147,7 @@ final class HeatStore {
                 log.warning(
                     "cannot read the load history; continuing without it",
                     [LogField("reason", error.message)])
-                // No thread or no descriptor was left for it, perhaps: that passes.
+                // The cause may be transient, such as a lack of threads or descriptors.
                 if error.fault != .damaged, error.fault != .newer {
                     readsAt = loop.now + Self.readInterval
                 }
@@ -166,8 +168,8 @@ final class HeatStore {
 
     // MARK: Use
 
-    /// Of this controller, which acts.
-    func take(_ count: HeatCount) {
+    /// Adds load that this controller has counted while active.
+    func record(_ count: HeatCount) {
         jobs.run("heat") { [history] in
             history.add(count)
         } _: {
@@ -185,7 +187,7 @@ final class HeatStore {
         ask({ $0.value.knows(client: client) }, completion)
     }
 
-    /// For another controller, which has everything up to the mark of its question.
+    /// Serves another controller, which has everything up to the mark in its request.
     func copy(
         for question: API.CopyHeat,
         _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
@@ -218,16 +220,26 @@ final class HeatStore {
 
     // MARK: Other controllers
 
-    /// What this one is to be asked now, for `hear`; nil while it need not be.
-    func question(to name: String) -> API.CopyHeat? {
+    /// Called twice a second. Every controller pulls from every other one, so the history survives while one has it.
+    func replicate(from peers: ControllerPeers) {
+        for view in peers.reachable() {
+            guard let request = request(to: view.name) else { continue }
+            peers.send(request, to: view.rpc, timeout: Self.copyTimeout) { [weak self] in
+                self?.receive($0, of: view.name)
+            }
+        }
+    }
+
+    /// The next request to that controller, whose response goes to `receive`; nil if none is due.
+    func request(to name: String) -> API.CopyHeat? {
         let peer = peers[name]
         if let peer, peer.isAsked || loop.now - peer.askedAt < Self.askInterval { return nil }
         peers[name] = Peer(mark: peer?.mark, askedAt: loop.now, isAsked: true)
         return API.CopyHeat(mark: peer?.mark, by: Self.byNode, kind: Self.clientKind)
     }
 
-    func hear(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
-        // One of an earlier version does not know the question.
+    func receive(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
+        // A controller of an earlier release does not know the verb.
         guard case .success(let copy) = answer, let bytes = Base64.decode(Bytes(copy.records.utf8))
         else {
             peers[name]?.isAsked = false
@@ -243,22 +255,6 @@ final class HeatStore {
             guard case .success = result else { return }
             self?.peers[name]?.mark = copy.mark
             if copy.more { self?.peers[name]?.askedAt = .origin }
-        }
-    }
-}
-
-extension ControllerServer {
-    private static let copyTimeout = Nanoseconds.seconds(5)
-
-    /// Twice a second. Every controller asks every other one, so a copy is whole as long as one of them has it.
-    func keepHeat() {
-        heat.advance(cluster: home.cluster)
-        for view in controllerViews() where view.name != settings.core.name && view.reachable {
-            guard let request = heat.question(to: view.name) else { continue }
-            ask(view.rpc, request, timeout: Self.copyTimeout) {
-                [weak self] (answer: Result<HeatCopy, DatabaseError>) in
-                self?.heat.hear(answer, of: view.name)
-            }
         }
     }
 }

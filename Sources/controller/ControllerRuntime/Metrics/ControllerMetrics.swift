@@ -1,4 +1,4 @@
-// The figures of the controller. Gauges of the cluster's state hold only while it acts.
+// The controller's metrics. Gauges of the cluster's state are exported only while it is active.
 
 import ClusterReports
 import ControllerCore
@@ -44,7 +44,7 @@ struct ControllerMetrics: Sendable {
     private let groups: [Gauge]
     let connections: Gauge
     let clockOffset = ClockOffset()
-    /// On while this controller acts: others know the cluster less well, and tell nothing of it.
+    /// On while this controller is active. Standbys export nothing about the cluster, because their view is incomplete.
     private let acting = MetricsSwitch()
 
     /// Series that come and go with nodes.
@@ -139,8 +139,7 @@ struct ControllerMetrics: Sendable {
         }
     }
 
-    /// Takes the figures of the cluster over.
-    /// `wallClock` is in nanoseconds since 1970.
+    /// Copies the state of the cluster into the metrics. `wallClock` is in nanoseconds since 1970.
     func update(
         _ controller: Controller, progress: [OperationRecord.Kind: Int], now: Instant,
         wallClock: UInt64
@@ -196,7 +195,7 @@ struct ControllerMetrics: Sendable {
         acting.isOn = controller.isActing
     }
 
-    /// This controller acts no more: the figures of the cluster are somebody else's to tell.
+    /// Hides the metrics of the cluster, which the next active controller exports.
     func standDown() {
         isServing.set(0)
         isLeader.set(0)
@@ -213,12 +212,12 @@ struct ControllerMetrics: Sendable {
     }
 
     /// One line for `systemctl status`.
-    func sentence(_ quorum: MetadataRaftMetrics, obstacle: String?) -> String {
+    func sentence(_ raft: MetadataRaftMetrics, obstacle: String?) -> String {
         guard isServing.value == 1 else {
             if let obstacle { return "cannot become active: \(obstacle)" }
             if hasLeader.value == 1 { return "standing by: another controller is active" }
-            return "waiting for a majority of the controllers: \(quorum.reachable.value) of "
-                + "\(quorum.members.value) reachable"
+            return "waiting for a majority of the controllers: \(raft.reachable.value) of "
+                + "\(raft.members.value) reachable"
         }
         func listed(_ gauges: [Gauge], _ names: [String]) -> String {
             let parts = zip(gauges, names).filter { $0.0.value > 0 }.map { "\($0.0.value) \($0.1)" }

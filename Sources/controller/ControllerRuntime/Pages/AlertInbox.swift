@@ -1,4 +1,4 @@
-// What Alertmanager sends to this controller, until its loop takes it.
+// Holds the alerts that Alertmanager posts to this controller, until the loop drains them.
 
 import AdminHTTP
 import ClusterReports
@@ -9,7 +9,8 @@ import Synchronization
 
 /// Filled by the admin server's thread, emptied by the loop.
 final class AlertInbox: Sendable {
-    /// Every controller gets them: one that comes to act within this time tells those that the one before it did not.
+    /// Every controller gets the alerts, so one that takes over within this time logs those that its predecessor
+    /// missed.
     private static let memory = Nanoseconds.seconds(60)
     private static let countMax = 1_000
     private static let textBytesMax = 400
@@ -27,7 +28,7 @@ final class AlertInbox: Sendable {
         var alerts: [Alert]
     }
 
-    /// The newest word on each, by its name.
+    /// The latest state of each alert, by name.
     private let waiting = Mutex<[String: (alert: Alert, at: Instant)]>([:])
 
     func receive(_ body: Bytes) -> AdminResponse {
@@ -35,17 +36,17 @@ final class AlertInbox: Sendable {
             return .text("the request body is not an Alertmanager notification\n", status: 400)
         }
         let now = EventLoop.monotonicNow()
-        let hasRoom = waiting.withLock { waiting in
+        let fits = waiting.withLock { waiting in
             waiting = waiting.filter { now - $0.value.at <= Self.memory }
             guard waiting.count + notification.alerts.count <= Self.countMax else { return false }
             for alert in notification.alerts.map(Self.alert) { waiting[alert.name] = (alert, now) }
             return true
         }
-        return hasRoom
+        return fits
             ? .text("noted\n") : .text("too many alerts are queued; retry later\n", status: 503)
     }
 
-    func takeAll() -> [Alert] {
+    func drain() -> [Alert] {
         let now = EventLoop.monotonicNow()
         return waiting.withLock { waiting in
             defer { waiting.removeAll() }

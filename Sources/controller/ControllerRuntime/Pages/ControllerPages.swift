@@ -1,4 +1,4 @@
-// What a controller shows of its inside: its queues, as the loop published them last.
+// The controller's own HTTP pages. They show what the loop last published.
 
 import AdminHTTP
 import ControllerCore
@@ -13,24 +13,23 @@ import Synchronization
 final class ControllerPages: Sendable {
     private let queues = Mutex("{}\n")
     private let reason = Mutex<String?>(nil)
-    /// By the job that watches them; empty while they are not known.
+    /// The targets by Prometheus job; empty until they are known.
     private let targets = Mutex<[String: [ScrapeTarget]]>([:])
     let alerts = AlertInbox()
     let console = ConsolePages()
 
-    /// Why the controller cannot act, when there is more to say than that another one does.
+    /// Why the controller cannot become active, unless the only reason is that another one is.
     var obstacle: String? { reason.withLock { $0 } }
 
     /// Adds `/debug/queues`, `/alerts`, `/targets/JOB` and `/runbooks/`.
     func add(to daemon: DaemonContext) {
         for job in ["kvcontrollerd", "kvnode", "kvrouter"] {
             daemon.addPage("/targets/\(job)") { [self] _ in
-                // Prometheus goes on with what it has heard before.
+                // After an error, Prometheus keeps its previous targets.
                 guard let known = targets.withLock({ $0[job] }) else {
                     return .text("not known yet\n", status: 503)
                 }
-                return AdminResponse(
-                    contentType: "application/json", body: AdminJSON.encode(known))
+                return AdminResponse(contentType: "application/json", body: AdminJSON.encode(known))
             }
         }
         RunbookPages.add(to: daemon)
@@ -43,11 +42,10 @@ final class ControllerPages: Sendable {
 
     func publish(targets: [String: [ScrapeTarget]]) { self.targets.withLock { $0 = targets } }
 
-    func publish(_ server: ControllerServer) {
-        let sessions = server.sessions.values
+    func publish(_ core: CoreDriver, sessions: [ControllerSession]) {
         let waiting = sessions.reduce(0) { $0 + $1.requestsWaiting }
         let unsent = sessions.reduce(0) { $0 + $1.connection.pendingBytes }
-        let controller = server.controller
+        let controller = core.controller
         let open = controller?.storedOperations.count { !$0.record.isFinished } ?? 0
         let page =
             "{\"acting\":\(controller?.isActing ?? false)"
@@ -57,9 +55,9 @@ final class ControllerPages: Sendable {
             + ",\"table_procedures\":\(controller?.proceduresInFlight ?? 0)"
             + ",\"operations_open\":\(open)"
             + ",\"metadata_revision\":"
-            + "\"\(server.home.state?.revision.rawValue ?? 0)\"}\n"
+            + "\"\(core.backend.state?.revision.rawValue ?? 0)\"}\n"
         queues.withLock { $0 = page }
-        let obstacle = server.home.obstacle
+        let obstacle = core.backend.obstacle
         reason.withLock { $0 = obstacle }
     }
 }

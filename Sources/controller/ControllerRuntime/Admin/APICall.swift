@@ -1,0 +1,39 @@
+// A request as its handler receives it, from any transport.
+
+@_exported import AdminAPI  // Used throughout this module.
+import KVBase
+
+/// The part of a call that does not depend on its request type.
+struct AdminCall {
+    let verb: String
+    let isDry: Bool
+    let token: UInt32
+    let caller: any AdminCaller
+
+    func fail(_ error: DatabaseError) { caller.adminFailure(token, error) }
+}
+
+/// The handler responds exactly once, now or later, or else throws.
+struct APICall<Request: APIRequest> {
+    let request: Request
+    let context: AdminCall
+
+    var caller: any AdminCaller { context.caller }
+    var token: UInt32 { context.token }
+
+    func succeed(_ response: Request.Response) { caller.adminSuccess(token, response) }
+    func fail(_ error: DatabaseError) { context.fail(error) }
+
+    func finish(_ result: Result<Request.Response, DatabaseError>) {
+        switch result {
+        case .success(let response): succeed(response)
+        case .failure(let error): fail(error)
+        }
+    }
+}
+
+extension APICall where Request: PlannableRequest {
+    var isDry: Bool { context.isDry }
+
+    func succeed(plan: Request.Plan) { caller.adminSuccess(token, plan) }
+}

@@ -1,0 +1,78 @@
+// The callers of admin verbs, over any transport.
+
+import ControllerCore
+import KVBase
+import RPC
+import WireProtocol
+
+/// An operator's tool on its connection, or an HTTP request.
+protocol AdminCaller: AnyObject {
+    /// Identifies the caller when its response is ready.
+    var id: ConnectionID { get }
+    var principal: Principal { get }
+    /// The name that the caller gives itself, which is not verified.
+    var name: String { get }
+    var address: SocketAddress { get }
+    /// The number of its requests that are pending in the core.
+    var requestsWaiting: Int { get set }
+
+    /// `token` is the caller's own ID for the request.
+    func answer(_ token: UInt32, _ json: Bytes)
+}
+
+extension AdminCaller {
+    func adminSuccess(_ token: UInt32, _ result: some Encodable) {
+        answer(token, AdminJSON.encode(AdminSuccess(result: result)))
+    }
+
+    /// `acting`: the address of the controller to ask instead.
+    func adminFailure(_ token: UInt32, _ error: DatabaseError, acting: String = "") {
+        answer(token, AdminJSON.encode(AdminFailure(error, acting: acting)))
+    }
+}
+
+extension AdminFailure {
+    init(_ error: DatabaseError, acting: String = "") {
+        // Messages quote the request, whose line breaks must not pass for further messages.
+        let message = EscapedText.printable(error.message, keepsLayout: false)
+        self.init(code: "\(error.code)", message: message, acting: acting)
+    }
+}
+
+extension ControllerSession: AdminCaller {
+    var principal: Principal { .peer(connection.speaker) }
+    var name: String { connection.peer?.name ?? "" }
+    var address: SocketAddress { connection.remoteAddress }
+
+    /// A response that does not fit one frame is sent in pieces, if the tool supports that.
+    func answer(_ token: UInt32, _ json: Bytes) {
+        let knowsPieces =
+            connection.peer.map {
+                $0.role == .operatorTool
+                    && $0.levels.highest >= FormatVersion.loggedUpdates.rawValue
+            } ?? false
+        let most = knowsPieces ? Limits.answerBytesMax : Limits.frameBytesMax - 16
+        guard json.count <= most else {
+            return adminFailure(
+                token,
+                DatabaseError(
+                    .tooLarge,
+                    "the response is too large (\(json.count) bytes, limit \(most)); request "
+                        + "a single table"
+                ))
+        }
+        var rest = json[...]
+        while json.count > Limits.frameBytesMax - 16, rest.count > Limits.pieceBytesMax {
+            send(.adminPiece, token, rest.prefix(Limits.pieceBytesMax))
+            rest = rest.dropFirst(Limits.pieceBytesMax)
+        }
+        send(.adminResponse, token, rest)
+    }
+
+    private func send(_ kind: FrameKind, _ token: UInt32, _ json: ArraySlice<UInt8>) {
+        connection.send(kind) { writer in
+            writer.write(token)
+            json.withUnsafeBytes { writer.writeRaw($0) }
+        }
+    }
+}

@@ -1,0 +1,258 @@
+import AdminAPI
+import ClusterReports
+import ControllerCore
+import Cryptography
+import EventLoop
+import KVBase
+import MetadataStore
+import RPC
+import SecurityCore
+import ShardCore
+import WireProtocol
+
+/// Records every request that may change something before it runs, and later its response. The entries are stored in
+/// the metadata, through the core.
+final class AuditLog {
+    /// A connection may use one token for one request at a time.
+    private struct Key: Hashable {
+        let connection: ConnectionID
+        let token: UInt32
+    }
+
+    private struct Request {
+        let number: UInt64
+        let caller: String
+        let proven: String?
+        let address: String
+        let verb: String
+    }
+
+    private static let textBytesMax = 4_096
+
+    private let core: CoreDriver
+    /// The requests that have no response yet. For look-up only.
+    private var open: [Key: Request] = [:]
+    /// The responses of this turn of the loop, which are not stored yet.
+    private var finished: [(request: Request, isDone: Bool, text: String)] = []
+    /// Caches the log for the event list, which open console pages request every few seconds.
+    private var cache = AuditedCommands()
+    private var failedLogins = FailedLogins()
+
+    init(core: CoreDriver) { self.core = core }
+
+    func standDown() {
+        (open, finished, cache, failedLogins) = ([:], [], AuditedCommands(), FailedLogins())
+    }
+
+    // MARK: Writing
+
+    func recordFailedLogin(of user: String, from address: SocketAddress, tool: String) {
+        failedLogins.record(user: user, address: address, tool: tool)
+    }
+
+    /// Records an admin request, and returns the number of its entry.
+    func begin(_ call: AdminCall, arguments: [String: JSONValue]) -> UInt64? {
+        begin(call.verb, arguments, call.token, of: call.caller)
+    }
+
+    /// Records a client's request that came through a router.
+    func begin(
+        _ request: TableRequest, for origin: RequestOrigin?, _ token: UInt32,
+        of session: ControllerSession
+    ) {
+        let arguments: [String: JSONValue]
+        let verb: String
+        switch request {
+        case .create(
+            let name, let partitioning, let engine, let replicas, let splits, let isLax, let acks,
+            let quorum):
+            verb = "table.create"
+            var create = API.CreateTable(name: name)
+            if case .hash(let ranges, _) = partitioning {
+                create.partitioning = partitioning.description
+                create.virtualRanges = Int(ranges)
+            }
+            create.engine = engine == .btree ? "BTREE" : nil
+            create.replicas = replicas.map(Int.init)
+            create.splits = splits.isEmpty ? nil : Self.shown(splits)
+            create.ifMissing = isLax ? true : nil
+            create.acks = acks == .majority ? nil : acks.description
+            if let quorum {
+                create.consistency = "quorum"
+                create.write = quorum.writes
+                create.read = quorum.reads
+                create.conflicts = "\(quorum.conflicts)"
+                create.sloppy = quorum.isSloppy
+                create.weak = quorum.isWeak
+            }
+            arguments = create.auditedArguments
+        case .drop(let name): (verb, arguments) = ("table.drop", ["name": .string(name)])
+        case .grow(let name): (verb, arguments) = ("table.grow", ["name": .string(name)])
+        case .flush(let database):
+            (verb, arguments) = ("database.flush", ["name": .string(database.tableName)])
+        case .confirmMap, .number: return
+        }
+        _ = begin(verb, arguments, token, of: session, for: origin)
+    }
+
+    private func begin(
+        _ verb: String, _ arguments: [String: JSONValue], _ token: UInt32,
+        of caller: any AdminCaller, for origin: RequestOrigin? = nil
+    ) -> UInt64? {
+        guard let request = append(verb, arguments, of: caller, for: origin) else { return nil }
+        open[.init(connection: caller.id, token: token)] = request
+        return request.number
+    }
+
+    private func append(
+        _ verb: String, _ arguments: [String: JSONValue], of caller: any AdminCaller,
+        for origin: RequestOrigin? = nil
+    ) -> Request? {
+        guard core.isActing, let controller = core.controller else { return nil }
+        // Only a router can name the Redis client; callers must not supply it as arguments.
+        var shown = arguments.filter {
+            !["secret", "clientUser", "clientAddress"].contains($0.key)
+        }
+        if let user = origin?.user { shown["clientUser"] = .string(user) }
+        if let address = origin?.address { shown["clientAddress"] = .string(address) }
+        let text = JSONValue.object(shown).encoded(pretty: false)
+        let proven = controller.level >= .authentication ? caller.principal.auditName : nil
+        let request = Request(
+            number: controller.auditHead.next,
+            caller: Self.cut(caller.name, 128), proven: proven,
+            address: caller.address.description, verb: Self.cut(verb, 128))
+        append(request, .requested(arguments: Self.cut(text, Self.textBytesMax)))
+        return request
+    }
+
+    /// Records an issued certificate.
+    func recordCertificate(
+        of identity: Identity, _ arguments: [String: JSONValue], on caller: any AdminCaller
+    ) {
+        guard let request = append("certs.issue", arguments, of: caller) else { return }
+        finished.append((request, true, "\(identity) has a certificate"))
+    }
+
+    /// Records a console login.
+    func recordLogin(of identity: Identity, on caller: any AdminCaller) {
+        let arguments = ["name": JSONValue.string(identity.name)]
+        guard let request = append("console.login", arguments, of: caller) else { return }
+        finished.append((request, true, "\(identity) has logged in"))
+    }
+
+    /// Adds a summary of failed logins, if one is due.
+    func summarizeFailedLogins() {
+        guard core.isActing, let number = core.controller?.auditHead.next,
+            let report = failedLogins.takeReport(now: core.loop.now)
+        else { return }
+        let arguments = ["name": report.user]
+        let request = Request(
+            number: number, caller: report.tool, proven: nil, address: report.address.description,
+            verb: "login.failed")
+        append(
+            request,
+            .requested(arguments: String(decoding: AdminJSON.encode(arguments), as: UTF8.self)))
+        finished.append(
+            (request, false, "failed logins since the previous summary: \(report.count)"))
+    }
+
+    /// Records the response to a request that is in the log. It is stored by `flush`, because the core may be in the
+    /// middle of a step.
+    func finish(
+        _ error: DatabaseError?, _ token: UInt32, of connection: ConnectionID,
+        done text: String = ""
+    ) {
+        guard
+            let request = open.removeValue(forKey: .init(connection: connection, token: token))
+        else { return }
+        let text =
+            error.map { $0.code == .refused ? $0.message : "\($0.code): \($0.message)" } ?? text
+        finished.append((request, error == nil, Self.cut(text, Self.textBytesMax)))
+    }
+
+    /// Identifies a request that has no response yet, so that a migration can finish its entry in the new backend.
+    func openRequest(_ token: UInt32, of connection: ConnectionID) -> MigrationMarker.Request? {
+        open[.init(connection: connection, token: token)].map {
+            MigrationMarker.Request(
+                number: $0.number, caller: $0.caller, proven: $0.proven, address: $0.address,
+                verb: $0.verb)
+        }
+    }
+
+    /// Records that the migration which a request began has failed.
+    func recordFailure(_ error: DatabaseError, of request: MigrationMarker.Request) {
+        let known = Request(
+            number: request.number, caller: request.caller, proven: request.proven,
+            address: request.address, verb: request.verb)
+        finished.append((known, false, Self.cut(error.message, Self.textBytesMax)))
+    }
+
+    func finish(
+        _ result: Result<OperationID, DatabaseError>, _ token: UInt32, of connection: ConnectionID
+    ) {
+        switch result {
+        case .success(OperationID.none): finish(nil, token, of: connection)
+        case .success(let id): finish(nil, token, of: connection, done: "operation \(id)")
+        case .failure(let error): finish(error, token, of: connection)
+        }
+    }
+
+    /// Stores the responses of this turn.
+    func flush() {
+        guard !finished.isEmpty else { return }
+        let due = finished
+        finished.removeAll()
+        for (request, isDone, text) in due {
+            append(request, .answered(request: request.number, isDone: isDone, text: text))
+        }
+    }
+
+    private func append(_ request: Request, _ event: AuditEntry.Event) {
+        guard let controller = core.controller, controller.isActing else { return }
+        core.step(
+            .audit(
+                AuditEntry(
+                    after: controller.auditHead,
+                    at: EventLoop.wallClockMillis(), caller: request.caller,
+                    proven: request.proven, address: request.address, verb: request.verb,
+                    event: event,
+                    hash: SHA256.digest)))
+    }
+
+    /// Returns only as many keys as an entry can hold.
+    private static func shown(_ keys: [Bytes]) -> [String] {
+        var remaining = textBytesMax
+        return keys.prefix { key in
+            defer { remaining -= key.count + 1 }
+            return remaining > 0
+        }.map { KeyText.text($0.prefix(textBytesMax)) }
+    }
+
+    private static func cut(_ text: String, _ bytesMax: Int) -> String {
+        text.utf8.count <= bytesMax
+            ? text : String(decoding: text.utf8.prefix(bytesMax), as: UTF8.self) + "…"
+    }
+
+    // MARK: Reading
+
+    /// Reads the log after everything that was submitted before, or fails the call.
+    func read(_ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void) {
+        guard let store = core.backend.metadata else { return call.fail(core.notActing) }
+        store.range(prefix: AuditEntry.storePrefix) { [unowned self] in
+            guard let head = core.controller?.auditHead else { return call.fail(core.notActing) }
+            guard case .success(let snapshot) = $0 else {
+                return call.fail(DatabaseError(.unavailable, "the metadata store does not answer"))
+            }
+            body(snapshot.records, head)
+        }
+    }
+
+    /// Reads the store only if the log has grown since the last call.
+    func commands(_ call: AdminCall, _ body: @escaping ([AuditedCommandView]) -> Void) {
+        guard cache.next != core.controller?.auditHead.next else { return body(cache.all) }
+        read(call) { [unowned self] records, head in
+            cache.follow(records, head: head)
+            body(cache.all)
+        }
+    }
+}

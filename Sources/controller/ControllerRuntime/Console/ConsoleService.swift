@@ -1,0 +1,227 @@
+import AdminAPI
+import AdminHTTP
+import BuildInfo
+import ControllerCore
+import EventLoop
+import HealthCore
+import KVBase
+import RPC
+import SecurityCore
+import Trust
+import WireProtocol
+
+/// The event loop side of the web console. It handles logins, and runs the same admin calls for pages as for kvctl.
+final class ConsoleService {
+    /// This is longer than any verb takes.
+    private static let patience = Nanoseconds.seconds(150)
+
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let peers: ControllerPeers
+    private let keyring: Keyring
+    private let admin: AdminService
+    private let logins: LoginService
+    private let audit: AuditLog
+    private let pages: ControllerPages
+    private let gateway: APIGateway
+    private var tickets = ConsoleTickets()
+    /// When this controller last knew of an active one, including itself.
+    private var activeSeenAt: Instant?
+
+    init(
+        core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, keyring: Keyring,
+        admin: AdminService, logins: LoginService, audit: AuditLog, pages: ControllerPages,
+        gateway: APIGateway
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.peers = peers
+        self.keyring = keyring
+        self.admin = admin
+        self.logins = logins
+        self.audit = audit
+        self.pages = pages
+        self.gateway = gateway
+    }
+
+    func start() {
+        pages.console.open(
+            core.loop.makeMailbox(capacity: 1_000) { [unowned self] in
+                for request in $0 {
+                    if let route = request.route {
+                        gateway.receive(route, request.request, request.reply)
+                    } else {
+                        receive(request)
+                    }
+                }
+            })
+    }
+
+    /// Called twice a second. Updates where a standby redirects browsers, and fails HTTP calls that will get no response.
+    func maintain() {
+        pages.console.publish(standbySnapshot())
+        for call in sessions.httpCalls.values
+        where !core.isActing || core.loop.now - call.askedAt > Self.patience {
+            let reason =
+                core.isActing ? "did not answer in time" : "became a standby during the request"
+            call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
+        }
+    }
+
+    private func standbySnapshot() -> StandbySnapshot {
+        let role = core.standing
+        if !role.acting.isEmpty { activeSeenAt = core.loop.now }
+        var snapshot = StandbySnapshot(name: core.name, actingKnownAt: activeSeenAt)
+        guard !role.isActing else { return snapshot }
+        snapshot.reason = core.notActing.message
+        snapshot.controllers = peers.views()
+        snapshot.acting = snapshot.controllers.first { $0.name == role.acting }
+        snapshot.nodes = pages.nodes
+        return snapshot
+    }
+
+    private func receive(_ request: ConsoleRequest) {
+        guard core.isActing, let controller = core.controller else {
+            return request.reply.send(.failure(core.notActing, acting: core.standing.address))
+        }
+        let cluster = controller.cluster
+        guard request.request.path == ConsolePages.callPath else {
+            return session(request, of: cluster)
+        }
+        guard let speaker = speaker(request.request, of: cluster) else {
+            return request.reply.send(
+                .failure(
+                    DatabaseError(.unauthenticated, "authentication required: log in first"),
+                    status: 401))
+        }
+        admin.dispatch(request.request.body, from: .peer(speaker), tool: "console", request.request)
+        {
+            request.reply.send(AdminResponse(contentType: "application/json", body: $0))
+        }
+    }
+
+    /// Nil for an anonymous caller if authentication is required.
+    private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> RemotePeer? {
+        let state = keyring.state
+        if let holder = ticketHolder(request, of: cluster),
+            !state.isRevoked(holder.identity, issuedAt: holder.since)
+        {
+            return .member(holder.identity)
+        }
+        return state.mode == .require ? nil : .nobody
+    }
+
+    private func ticketHolder(
+        _ request: AdminHTTP.AdminRequest, of cluster: UInt64
+    ) -> (identity: Identity, since: UInt64)? {
+        tickets.holder(in: request.field("Cookie"), of: cluster, now: EventLoop.wallClockMillis()) {
+            keyring.state.user(named: $0)?.passwords ?? []
+        }
+    }
+
+    // MARK: Logging in
+
+    private func session(_ request: ConsoleRequest, of cluster: UInt64) {
+        let (asked, reply) = (request.request, request.reply)
+        guard let login: ConsoleLogin = try? AdminJSON.decode(asked.body) else {
+            return reply.send(.failure(DatabaseError(.invalidRequest, "invalid login request")))
+        }
+        if login.end == true {
+            if let holder = ticketHolder(asked, of: cluster) {
+                tickets.logOut(holder.identity.name, since: holder.since)
+            }
+            let cookie = ConsoleTickets.end(of: cluster, isSecure: asked.isSecure)
+            let isOpen = keyring.state.mode != .require
+            return reply.send(session(isOpen ? .nobody : nil, asked, cookie: cookie))
+        }
+        guard let user = login.user, let password = login.password else {
+            return reply.send(session(speaker(asked, of: cluster), asked))
+        }
+        do throws(DatabaseError) {
+            if let obstacle = obstacle(to: asked) {
+                throw DatabaseError(.refused, obstacle)
+            }
+            let identity = Identity(.user, user)
+            try logins.verify(Bytes(password.utf8), of: identity, from: asked.peer, tool: "console")
+            {
+                [weak self] result in
+                guard let self else { return }
+                do throws(DatabaseError) {
+                    let verifier = try result.get()
+                    guard !verifier.isEmpty else {
+                        throw DatabaseError(
+                            .unauthenticated, "there is no user \(user) with this password")
+                    }
+                    guard keyring.state.role(ofPeer: .member(identity)) != nil else {
+                        throw DatabaseError(
+                            .refused,
+                            "\(user) has no role; an admin can give one: "
+                                + Shell.kvctl("user set", user, flags: ["--role", "viewer"])
+                        )
+                    }
+                    let cookie = tickets.cookie(
+                        for: user, password: verifier, of: cluster, isSecure: asked.isSecure,
+                        now: EventLoop.wallClockMillis())
+                    let caller = HTTPCall(
+                        sessions.issueID(), .peer(.member(identity)), tool: "console", asked,
+                        now: core.loop.now
+                    ) { _ in }
+                    audit.recordLogin(of: identity, on: caller)
+                    reply.send(session(.member(identity), asked, cookie: cookie))
+                } catch {
+                    reply.send(.failure(error))
+                }
+            }
+        } catch {
+            reply.send(.failure(error))
+        }
+    }
+
+    private func session(
+        _ speaker: RemotePeer?, _ request: AdminHTTP.AdminRequest, cookie: String? = nil
+    ) -> AdminResponse {
+        var user: String?
+        if case .member(let identity) = speaker { user = identity.name }
+        let view = ConsoleSessionView(
+            controller: core.name, version: BuildInfo.version, now: EventLoop.wallClockMillis(),
+            user: Nullable(user),
+            role: Nullable(speaker.flatMap { keyring.state.role(ofPeer: $0)?.name }),
+            hasUsers: keyring.state.users.contains { $0.isEnabled && $0.role != nil },
+            obstacle: Nullable(obstacle(to: request)))
+        var response = AdminResponse(
+            contentType: "application/json", body: AdminJSON.encode(AdminSuccess(result: view)))
+        if let cookie { response.fields = [(name: "Set-Cookie", value: cookie)] }
+        return response
+    }
+
+    /// Nil if a password may be sent over this connection.
+    private func obstacle(to request: AdminHTTP.AdminRequest) -> String? {
+        guard !request.isSecure, request.client?.isLoopback != true else { return nil }
+        return
+            "passwords are accepted over TLS only: set admin.tls on the controllers, or connect through a "
+            + "tunnel to this machine"
+    }
+}
+
+/// The identity of a console session.
+struct ConsoleSessionView: Encodable {
+    var controller: String
+    var version: String
+    /// Wall clock in milliseconds since 1970.
+    var now: UInt64
+    /// Null for an anonymous caller.
+    var user: Nullable<String>
+    /// Null for a caller without a role.
+    var role: Nullable<String>
+    /// At least one user can log in.
+    var hasUsers: Bool
+    /// Why passwords are not accepted on this connection, or null.
+    var obstacle: Nullable<String>
+}
+
+private struct ConsoleLogin: Decodable {
+    var user: String?
+    var password: String?
+    /// Logs out.
+    var end: Bool?
+}

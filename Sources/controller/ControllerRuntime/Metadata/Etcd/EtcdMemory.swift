@@ -1,0 +1,119 @@
+// What a controller remembers of its metadata in etcd over a restart, so that an etcd that was emptied or
+// restored from an older backup meanwhile is not taken for the truth.
+
+import EventLoop
+import KVBase
+import MetadataCore
+import ReplicatedLog
+import SystemdSupport
+
+/// The file `seen`, which has one line: the cluster ID in hexadecimal, the store's last revision, and `etcd.prefix`. It
+/// is written off the loop. Revisions survive every migration, so a lower one under the same prefix is an older state.
+final class EtcdMemory {
+    struct Record: Hashable, Sendable {
+        var cluster: UInt64
+        var revision: Revision
+        var prefix: String
+    }
+
+    /// The record may be this old, so a restart does not notice the loss of more recent changes.
+    private static let interval = Nanoseconds.seconds(10)
+
+    private let path: String
+    private let prefix: String
+    private let log: ComponentLog
+    private let jobs: BackgroundJobs
+    private var isWriting = false
+    private var writtenAt: Instant?
+    private(set) var saved: Record?
+
+    init(
+        directory: String, prefix: String, loop: EventLoop, log: ComponentLog
+    ) throws(DatabaseError) {
+        path = directory + "/seen"
+        self.prefix = prefix
+        self.log = log
+        jobs = BackgroundJobs(loop)
+        if let bytes = try DurableFile.read(path) {
+            guard let read = Record(String(decoding: bytes, as: UTF8.self)) else {
+                throw DatabaseError(.storageFailed, "\(path) cannot be read")
+            }
+            saved = read.prefix == prefix ? read : nil
+        }
+    }
+
+    /// The prefix under which this controller found its metadata; nil if it has seen none.
+    static func knownPrefix(in directory: String) -> String? {
+        let bytes = try? DurableFile.read(directory + "/seen")
+        return bytes.flatMap { Record(String(decoding: $0, as: UTF8.self)) }?.prefix
+    }
+
+    /// Saves the final revision. If it is nil, the file stays as it is.
+    func close(_ last: (cluster: UInt64, revision: Revision)?) {
+        jobs.close()
+        guard let last, last.cluster != 0 else { return }
+        let new = Record(cluster: last.cluster, revision: last.revision, prefix: prefix)
+        if new != saved { try? DurableFile.replace(path, with: new.encode()) }
+    }
+
+    /// Whether it is time for `record`.
+    func isDue(_ now: Instant) -> Bool {
+        guard !isWriting else { return false }
+        return writtenAt.map { now - $0 >= Self.interval } ?? true
+    }
+
+    /// Nil if what etcd holds can be a successor of the saved state, and otherwise the reason why not.
+    func objection(cluster: UInt64, revision: Revision) -> String? {
+        guard let saved, saved.cluster != 0 else { return nil }
+        let before =
+            "it previously held cluster \(hex(saved.cluster)) at revision \(saved.revision.rawValue)"
+        if revision == .none || cluster == 0 {
+            return "the metadata in etcd under the prefix \(prefix) is gone: \(before)"
+        }
+        if cluster != saved.cluster {
+            return "etcd holds cluster \(hex(cluster)) under the prefix \(prefix): \(before)"
+        }
+        guard revision < saved.revision else { return nil }
+        return
+            "the metadata in etcd under the prefix \(prefix) is at revision "
+            + "\(revision.rawValue): \(before); was an older backup of etcd restored?"
+    }
+
+    /// Saves the current cluster and revision.
+    func record(cluster: UInt64, revision: Revision, now: Instant) {
+        let new = Record(cluster: cluster, revision: revision, prefix: prefix)
+        guard cluster != 0, new != saved else { return }
+        writtenAt = now
+        isWriting = true
+        let (path, bytes) = (path, new.encode())
+        jobs.run("etcd-seen") { () throws(DatabaseError) in
+            try DurableFile.replace(path, with: bytes)
+        } _: { [unowned self] result in
+            isWriting = false
+            switch result {
+            case .success: saved = new
+            case .failure(let error):
+                log.warning(
+                    "cannot save the last seen etcd revision to the data directory",
+                    [LogField("reason", error.message)]
+                )
+            }
+        }
+    }
+}
+
+extension EtcdMemory.Record {
+    fileprivate init?(_ text: String) {
+        let words = text.split(separator: " ", maxSplits: 2)
+        guard words.count == 3, let cluster = UInt64(hex: String(words[0]), count: 16),
+            let revision = UInt64(words[1])
+        else { return nil }
+        self.init(
+            cluster: cluster, revision: Revision(revision),
+            prefix: String(words[2].prefix { $0 != "\n" }))
+    }
+
+    fileprivate func encode() -> Bytes {
+        Bytes("\(hex(cluster)) \(revision.rawValue) \(prefix)\n".utf8)
+    }
+}

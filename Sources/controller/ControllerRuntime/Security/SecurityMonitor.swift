@@ -1,0 +1,272 @@
+import AdminAPI
+import ControllerCore
+import Cryptography
+import EventLoop
+import KVBase
+import MetadataCore
+import RPC
+import SecurityCore
+import ShardCore
+import SystemdSupport
+import Trust
+import WireProtocol
+
+/// Distributes the security state to all daemons, and reports to the core how far each has adopted it.
+final class SecurityMonitor {
+    private struct Peer: Hashable {
+        var name: String
+        var host: String
+    }
+
+    private static let dialsMax = 32
+    private static let unauthenticatedMax = 1_000
+    private static let unauthenticatedMemoryMillis: UInt64 = 86_400_000
+
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let keyring: Keyring
+    private let rootSecret: RootSecretExchange
+    private let dials: DialThrottle
+    private let metrics: SecurityMetrics
+    private let log: ComponentLog
+    /// The nodes that proved their identity to a TLS probe.
+    private var verifiedNodes: Set<Identity> = []
+    /// When each unauthenticated peer was last seen, in milliseconds since 1970.
+    private var unauthenticated: [Peer: UInt64] = [:]
+    /// The revision of the security state that was last read from this controller's copy of the metadata.
+    private var revision = Revision.none
+
+    init(
+        core: CoreDriver, sessions: SessionTable, keyring: Keyring, rootSecret: RootSecretExchange,
+        dials: DialThrottle, metrics: SecurityMetrics, log: ComponentLog
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.keyring = keyring
+        self.rootSecret = rootSecret
+        self.dials = dials
+        self.metrics = metrics
+        self.log = log
+    }
+
+    /// Sends a newly stored state to nodes and routers. Standbys find it in their copy of the metadata.
+    func distribute(_ state: SecurityState) {
+        keyring.learn(state)
+        rootSecret.trim(to: state)
+        for session in sessions.values { session.send(state) }
+    }
+
+    /// Called twice a second.
+    func check() {
+        readState()
+        rootSecret.exchange()
+        guard core.isActing, let controller = core.controller else {
+            (verifiedNodes, unauthenticated) = ([], [:])
+            return
+        }
+        let state = controller.security.state
+        offerInitialState()
+        recordUnauthenticatedPeers()
+        metrics.update(controller.security, clock: EventLoop.wallClockMillis())
+        guard state.number > 0 else { return }
+        let members = members(state)
+        core.step(.securityMembers(members))
+        for member in members where member.isUp && !member.takesTLS {
+            dial(member.identity, state, controller)
+        }
+    }
+
+    /// Gives the core this controller's own state, as long as the metadata has none.
+    func offerInitialState() {
+        guard core.controller?.security.state.number == 0, keyring.state.number > 0 else { return }
+        core.step(.foundSecurity(keyring.state))
+    }
+
+    /// Standbys learn the state from their copy of the metadata.
+    private func readState() {
+        guard let copy = core.backend.state else { return }
+        guard let record = copy.get(Security.storeKey) else { return adoptOpenMode(copy) }
+        guard record.modRevision != revision else { return }
+        do throws(DatabaseError) {
+            keyring.learn(try Security.state(in: record.value))
+            revision = record.modRevision
+        } catch {
+            // A controller that tries to take over fails on the same record.
+            log.error(
+                "cannot read the cluster's security state", [LogField("reason", error.message)])
+        }
+    }
+
+    /// `security.mode` applies to new clusters only. A controller that joins a cluster without
+    /// authentication adopts that cluster's mode.
+    private func adoptOpenMode(_ copy: RevisionedState) {
+        guard keyring.state.number == 1, !core.backend.formatUpgrade.isFounding,
+            !copy.range(prefix: Security.nodePrefix).isEmpty
+        else { return }
+        log.warning(
+            "this cluster was created without security.mode = require, and accepts unauthenticated connections: see "
+                + "kvctl security status")
+        keyring.learn(SecurityState(number: 2))
+    }
+
+    // MARK: Daemons
+
+    private func members(_ state: SecurityState) -> [SecurityMember] {
+        var connected: [Identity: [ControllerSession]] = [:]
+        for session in sessions.values {
+            guard let identity = session.connection.peer?.identity else { continue }
+            connected[identity, default: []].append(session)
+        }
+        return (core.controller?.daemons ?? []).map { daemon in
+            let identity = Identity(daemon.kind.identity, daemon.name)
+            let known = connected[identity] ?? []
+            var member = SecurityMember(
+                identity: identity, isUp: daemon.isUp,
+                taken: known.map(\.securityConfirmed).max() ?? 0,
+                takesTLS: daemon.kind == .router || verifiedNodes.contains(identity),
+                hasSeal: false, isPlain: known.contains { $0.connection.speaker == .nobody })
+            guard daemon.kind == .controller else {
+                // A daemon that has a certificate accepts TLS.
+                if !known.isEmpty, !member.isPlain { member.takesTLS = true }
+                // A node that is refused must not replace the key of the one that has the name.
+                let admitted = known.filter {
+                    daemon.kind != .node || core.controller?.nodes.id(on: $0.id) != nil
+                }
+                member.shown =
+                    admitted.lazy.compactMap(\.connection.certificate)
+                    .compactMap { [self] in unrecordedHolder($0, of: identity, state) }.first
+                return member
+            }
+            let view = rootSecret.status(ofController: daemon.name)
+            member.taken = view?.number ?? 0
+            member.takesTLS = view != nil
+            // The secret of a CA that is being retired may be lost.
+            member.hasSeal = state.authorities.allSatisfy {
+                $0.number == 0 || $0.phase == .leaving || view?.signs.contains($0.number) == true
+            }
+            return member
+        }
+    }
+
+    /// The certificate that a daemon presented, unless the metadata already records it.
+    private func unrecordedHolder(
+        _ certificate: Certificate, of identity: Identity, _ state: SecurityState
+    ) -> CertificateHolder? {
+        let issuedAt = CertificateSerial.issuedAt(certificate.serial)
+        let key = SHA256.digest(certificate.publicKey)
+        guard core.controller?.security.isNews(identity, key: key, issuedAt: issuedAt) == true,
+            let authority = state.clustersAuthority(of: certificate)
+        else { return nil }
+        return CertificateHolder(
+            identity: identity, key: key, issuedAt: issuedAt,
+            end: UInt64(max(0, certificate.validity.upperBound)) * 1_000,
+            authority: authority.number)
+    }
+
+    /// Checks that the node can be reached over TLS. Daemons dial with TLS only once that holds for all nodes.
+    private func dial(_ identity: Identity, _ state: SecurityState, _ controller: Controller) {
+        guard identity.kind == .node, dials.count < Self.dialsMax,
+            dials.mayDial(identity, now: core.loop.now),
+            state.hasOperatorsAuthority || controller.security.certificate(of: identity) != nil,
+            let node = controller.nodes.elements.first(where: { $0.record.name == identity.name }),
+            let address = try? SocketAddress.parse(node.record.rpcAddress),
+            let context = try? TLSContext(
+                .dials, chain: [], key: nil, authorities: keyring.credentials.trusted)
+        else { return }
+        dials.begin(identity)
+        TLSProbe.dial(address, context, loop: core.loop) { [weak self] shown in
+            guard let self else { return }
+            dials.end(identity, succeeded: shown == identity, now: core.loop.now)
+            if shown == identity { verifiedNodes.insert(identity) }
+        }
+    }
+
+    // MARK: Unauthenticated peers
+
+    /// Records the peers that requiring authentication would lock out.
+    private func recordUnauthenticatedPeers() {
+        let now = EventLoop.wallClockMillis()
+        unauthenticated = unauthenticated.filter {
+            now < $0.value + Self.unauthenticatedMemoryMillis
+        }
+        for session in sessions.values {
+            guard let peer = session.connection.peer else { continue }
+            let host = session.connection.remoteAddress.host
+            if session.connection.speaker == .nobody {
+                record(peer, host, at: now)
+            } else if peer.role.isDaemon {
+                // The daemon connected unauthenticated before it had a certificate.
+                unauthenticated[Peer(name: peer.name, host: host)] = nil
+            }
+        }
+    }
+
+    /// Called for each new connection, because tools disconnect before the next `check`.
+    func recordIfUnauthenticated(_ session: ControllerSession) {
+        guard session.connection.speaker == .nobody, let peer = session.connection.peer else {
+            return
+        }
+        record(
+            peer, session.connection.remoteAddress.host,
+            at: EventLoop.wallClockMillis())
+    }
+
+    private func record(_ peer: Hello, _ host: String, at now: UInt64) {
+        let key = Peer(name: peer.name, host: host)
+        guard unauthenticated[key] != nil || unauthenticated.count < Self.unauthenticatedMax
+        else { return }
+        unauthenticated[key] = now
+    }
+
+    func unauthenticatedPeers() -> [StrangerView] {
+        unauthenticated.map {
+            StrangerView(name: $0.key.name, host: $0.key.host, lastSeen: $0.value)
+        }.sorted { ($0.name, $0.host) < ($1.name, $1.host) }
+    }
+}
+
+extension FormatUpgrade.Daemon.Kind {
+    fileprivate var identity: Identity.Kind {
+        switch self {
+        case .controller: .controller
+        case .node: .node
+        case .router: .router
+        }
+    }
+}
+
+/// Connects with TLS, reports the peer's identity, and disconnects.
+private final class TLSProbe: TCPConnectionDelegate {
+    private static let timeout = Nanoseconds.seconds(2)
+
+    private var completion: ((Identity?) -> Void)?
+
+    /// `completion` is called once, from the loop.
+    static func dial(
+        _ address: SocketAddress, _ context: TLSContext, loop: EventLoop,
+        _ completion: @escaping (Identity?) -> Void
+    ) {
+        let probe = TLSProbe()
+        probe.completion = completion
+        _ = TCPConnection.connect(
+            loop: loop, to: address, timeout: timeout, security: context, delegate: probe)
+    }
+
+    private func end(_ identity: Identity?) {
+        guard let completion else { return }
+        self.completion = nil
+        completion(identity)
+    }
+
+    func connectionDidConnect(_ connection: TCPConnection) {
+        end(connection.peerCertificate?.identity)
+        connection.close()
+    }
+
+    func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer) {}
+    func connectionDidDrain(_ connection: TCPConnection) {}
+
+    func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?) {
+        end(nil)
+    }
+}

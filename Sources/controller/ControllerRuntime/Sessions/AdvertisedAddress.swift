@@ -1,0 +1,42 @@
+import KVBase
+import RPC
+import ShardCore
+import WireProtocol
+
+/// The address at which others reach this controller. If the settings name no external host, it is learned from the
+/// first daemon that connects from another machine.
+final class AdvertisedAddress {
+    private let configured: String
+    /// Nil until the host is known.
+    private(set) var host: String?
+
+    init(_ configured: String) {
+        self.configured = configured
+        if let address = try? SocketAddress.parse(configured), !address.isEveryInterface,
+            !address.isLoopback
+        {
+            host = address.host
+        }
+    }
+
+    var text: String { SocketAddress.text(configured, reachedAt: host ?? "127.0.0.1") }
+
+    /// Tells where the peer runs. The machine is empty for this one.
+    func sighting(of connection: RPCConnection) -> NodeRegistration.Sighting {
+        let there = connection.remoteAddress
+        guard !there.isLoopback, there.host != connection.localAddress?.host else {
+            return NodeRegistration.Sighting(machine: "", host: host)
+        }
+        return NodeRegistration.Sighting(machine: there.host, host: there.host)
+    }
+
+    /// Returns true if the host was learned just now. Tools do not count, because they may take a route that daemons lack.
+    func learn(from connection: RPCConnection) -> Bool {
+        guard host == nil, let role = connection.peer?.role, role != .operatorTool,
+            !sighting(of: connection).machine.isEmpty,
+            let local = connection.localAddress?.host
+        else { return false }
+        host = local
+        return true
+    }
+}

@@ -1,0 +1,87 @@
+import ControllerCore
+import EventLoop
+import KVBase
+import RPC
+import WireProtocol
+
+/// Compares wall clocks. A standby measures its offset from the active controller, which learns the offset of every
+/// connected daemon.
+final class ClockMonitor {
+
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let peers: ControllerPeers
+    private let offset: ClockOffset
+    /// Nil on the active controller.
+    private var link: ClockLink?
+
+    init(core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, offset: ClockOffset) {
+        self.core = core
+        self.sessions = sessions
+        self.peers = peers
+        self.offset = offset
+    }
+
+    /// Called twice a second.
+    func compare() {
+        let standing = core.standing
+        if standing.isActing { offset.takeOwn(now: core.loop.now) }
+        let wanted = standing.isActing ? "" : standing.address
+        if link?.address != wanted {
+            link?.close()
+            link = (try? SocketAddress.parse(wanted)).map {
+                ClockLink(wanted, $0, peers: peers, offset: offset)
+            }
+        }
+        link?.ping(clockOffset: offset.value(at: core.loop.now))
+        core.step(.clocksAhead(clocksAhead()))
+    }
+
+    /// A daemon whose clock was too far ahead stays listed until it is within half the bound.
+    private func clocksAhead() -> [ConnectionID] {
+        for session in sessions.values {
+            let bound = ClockOffset.warningBound.count / (session.isClockAhead ? 2 : 1)
+            session.isClockAhead = (session.connection.peerClockOffset ?? 0) > Int64(bound)
+        }
+        return sessions.values.filter(\.isClockAhead).map(\.id)
+    }
+}
+
+/// A standby's connection to the active controller. It carries only pings, so that it works with either backend.
+private final class ClockLink: RPCConnectionDelegate {
+    let address: String
+    private let loop: EventLoop
+    private let offset: ClockOffset
+    private var client: RPCClient?
+
+    init(_ text: String, _ address: SocketAddress, peers: ControllerPeers, offset: ClockOffset) {
+        self.address = text
+        self.offset = offset
+        loop = peers.transport.loop
+        client = RPCClient(
+            transport: peers.transport, address: address,
+            hello: { [unowned peers] in peers.hello() }, delegate: self)
+    }
+
+    private func record(_ trip: RoundTrip, from name: String) {
+        offset.record(trip, from: name, now: loop.now, wallClock: EventLoop.wallClockNanoseconds())
+    }
+
+    func close() { client?.close() }
+    func ping(clockOffset: Int64?) { client?.connection?.ping(clockOffset: clockOffset) }
+
+    func connectionDidOpen(_ connection: RPCConnection) {
+        let name = connection.peer?.name ?? ""
+        connection.didMeasure = { [weak self] in self?.record($0, from: name) }
+        connection.ping()
+    }
+
+    func connection(
+        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        throw DatabaseError(
+            .malformed, "protocol error: unexpected \(kind) message on a clock check connection")
+    }
+
+    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {}
+}

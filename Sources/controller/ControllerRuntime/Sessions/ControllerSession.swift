@@ -1,0 +1,138 @@
+import ControllerCore
+import KVBase
+import RPC
+import SecurityCore
+import ShardCore
+import TelemetryCore
+import WireProtocol
+
+/// Receives what happens on a `ControllerSession`.
+protocol ControllerSessionDelegate: AnyObject {
+    func didOpen(_ session: ControllerSession)
+    func receive(
+        _ kind: FrameKind, _ reader: inout ByteReader, on session: ControllerSession
+    ) throws(DatabaseError)
+    func didClose(_ session: ControllerSession, reason: DatabaseError?)
+}
+
+/// One connection to the controller, from a node, a router, another controller or an operator's tool.
+final class ControllerSession: RPCConnectionDelegate {
+    /// The most table requests of one connection that may be pending.
+    static let requestsWaitingMax = 1_000
+
+    let id: ConnectionID
+    let connection: RPCConnection
+    private unowned let delegate: any ControllerSessionDelegate
+    /// The peer gets every update of the map.
+    var followsMap = false
+    /// The peer asked for the whole map, which is being encoded.
+    var waitsForMap = false
+    var mapScope = MapScope.whole
+    /// The unsent bytes when the peer began to follow. They do not count against its limit, since a whole map is large.
+    var wholeMapBytes = 0
+    /// Table requests that wait until the map has been sent.
+    var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []
+    var requestsWaiting = 0
+    /// The result of the last check by `ClockMonitor`.
+    var isClockAhead = false
+    /// The peer's replica of the metadata group, once it has introduced itself.
+    var member: ReplicaID?
+    /// The latest registration of the node on this connection.
+    var registration: NodeRegistration?
+    /// When telemetry last arrived; nil for a peer that sends none.
+    var reportedAt: Instant?
+    /// The peer has announced a clean shutdown.
+    var isStopping = false
+    /// The number of the newest security state that the peer has confirmed.
+    private(set) var securityConfirmed: UInt64 = 0
+    private var securityUnconfirmed: [UInt64] = []
+
+    init(id: ConnectionID, connection: RPCConnection, delegate: any ControllerSessionDelegate) {
+        self.id = id
+        self.connection = connection
+        self.delegate = delegate
+    }
+
+    func connectionDidOpen(_ connection: RPCConnection) { delegate.didOpen(self) }
+
+    func connection(
+        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        var reader = ByteReader(body)
+        try delegate.receive(kind, &reader, on: self)
+    }
+
+    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
+        delegate.didClose(self, reason: reason)
+    }
+
+    /// Nil unless the peer is a node or router.
+    var daemonName: DaemonName? {
+        guard let peer = connection.peer else { return nil }
+        return switch peer.role {
+        case .node: .node(peer.name)
+        case .router: .router(peer.name)
+        case .controller, .operatorTool, .joiner: nil
+        }
+    }
+
+    /// A frozen process keeps its connection, but stops reporting.
+    func isSilent(now: Instant) -> Bool {
+        reportedAt.map { now - $0 > DaemonSample.staleAfter } ?? false
+    }
+
+    /// Daemons of the first release do not. If sent the role again, they would register and ask for the map again.
+    var knowsFormatVersions: Bool { connection.peer.map { $0.levels != .first } ?? false }
+
+    // MARK: Sending
+
+    /// Tells a node or router whether this controller is active. A standby serves no map and accepts no registration.
+    func sendRole(of core: CoreDriver) {
+        guard let role = connection.peer?.role, role == .node || role == .router else { return }
+        var standing = core.standing
+        if !knowsFormatVersions { standing.levels = nil }
+        standing.takesClientHeat = role == .router
+        if role == .node { standing.copyRate = core.controller?.copyRateLimit }
+        if !standing.isActing {
+            (followsMap, waitsForMap) = (false, false)
+            for (_, _, token) in popHeld() { answer(token, core.notActing) }
+        }
+        connection.send(.standing) { standing.encode(into: &$0) }
+    }
+
+    func popHeld() -> [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] {
+        let taken = held
+        held = []
+        return taken
+    }
+
+    func answer(_ token: UInt32, _ error: DatabaseError?) {
+        connection.send(.tableResponse) { writer in
+            writer.write(token)
+            writer.write(error)
+        }
+    }
+
+    /// Does nothing unless the peer is a node or router that supports authentication.
+    func send(_ state: SecurityState) {
+        guard let peer = connection.peer, peer.role == .node || peer.role == .router,
+            peer.levels.highest >= FormatVersion.authentication.rawValue, state.number > 0
+        else { return }
+        let visible = peer.role == .router ? state : state.withoutPasswords
+        connection.send(.security) { visible.encode(into: &$0) }
+        // The response to a later ping confirms that the peer has processed the state.
+        securityUnconfirmed.append(state.number)
+        connection.didMeasure = { [weak self] _ in
+            guard let self, !securityUnconfirmed.isEmpty else { return }
+            securityConfirmed = securityUnconfirmed.removeFirst()
+        }
+        connection.ping()
+    }
+
+    func admit(_ admission: Admission?, _ error: DatabaseError?) {
+        connection.send(.admitted) { writer in
+            writer.write(error)
+            admission?.encode(into: &writer)
+        }
+    }
+}

@@ -1,0 +1,158 @@
+import AdminAPI
+import ClusterReports
+import ControllerCore
+import EventLoop
+import KVBase
+import Metrics
+import RPC
+import WireProtocol
+
+/// The routers whose versions an upgrade must consider, including those that disconnected recently.
+struct DaemonVersions {
+    /// The latest hello of each router and when it was last connected, by name and address.
+    private(set) var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
+
+    /// A router that is connected returns with the next `record`.
+    mutating func forget(router name: String) {
+        routers = routers.filter { $0.value.hello.name != name }
+    }
+
+    /// A router that is not connected is remembered for `wait`, or until one of its name connects from another address.
+    mutating func record(_ connected: [Hello], keeping wait: Nanoseconds, now: Instant) {
+        routers = routers.filter { _, router in
+            now - router.seenAt <= wait && !connected.contains { $0.name == router.hello.name }
+        }
+        for hello in connected {
+            routers["\(hello.name) \(hello.addresses.first ?? "")"] = (hello, now)
+        }
+    }
+}
+
+/// Drives format upgrades: it reports the versions of controllers and routers to the core, marks this controller's copy
+/// of the metadata, and disconnects daemons that are too old.
+final class UpgradeCoordinator {
+    private static let markTimeout = Nanoseconds.milliseconds(500)
+    /// A step of the bootstrap that takes longer is left to the periodic `check`.
+    private static let fastPollTime = Nanoseconds.milliseconds(500)
+
+    private let core: CoreDriver
+    private let sessions: SessionTable
+    private let peers: ControllerPeers
+    private let defaultWait: Nanoseconds
+    private let versionGauge: Gauge
+    private let offerSecurity: () -> Void
+    private var versions = DaemonVersions()
+    /// The finalization for which each controller's copy of the metadata is marked, by controller name.
+    private var marked: [String: UInt64] = [:]
+    /// The controllers that have not yet responded with their marker.
+    private var asked: Set<String> = []
+    /// The step of a new cluster's bootstrap in this controller's copy, and when it began.
+    private var bootstrap = (upgrade: FormatUpgrade(), since: Instant.origin)
+
+    init(
+        core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, defaultWait: Nanoseconds,
+        versionGauge: Gauge, offerSecurity: @escaping () -> Void
+    ) {
+        self.core = core
+        self.sessions = sessions
+        self.peers = peers
+        self.defaultWait = defaultWait
+        self.versionGauge = versionGauge
+        self.offerSecurity = offerSecurity
+    }
+
+    /// The routers that the metadata may lack. Below format version 6 it stores none, so remembered ones count too.
+    var unstoredRouters: [Hello] {
+        core.backend.formatUpgrade.level >= .routerMembers
+            ? sessions.routers : versions.routers.values.map(\.hello)
+    }
+
+    func forget(router name: String) { versions.forget(router: name) }
+
+    /// Must be called at least twice a second.
+    func check() {
+        let upgrade = core.backend.formatUpgrade
+        versionGauge.set(Int64(upgrade.level.rawValue))
+        markCopy()
+        for session in sessions.values { session.connection.closeIfOlder(than: upgrade.admitted) }
+        let now = core.loop.now
+        versions.record(
+            sessions.routers, keeping: core.controller?.upgradeWait ?? defaultWait, now: now)
+        guard core.isActing else { return }
+        // This precedes the step, because a cluster can be created with authentication only during its bootstrap.
+        if upgrade.isFounding { offerSecurity() }
+        if upgrade.closing != nil { askForMarks() }
+        core.step(.daemons(controllerDaemons() + routerDaemons(now)))
+    }
+
+    /// Called with each tick. Clients of a new cluster wait for two steps per format version, so each step follows the
+    /// previous one as soon as it can.
+    func advanceBootstrap() {
+        let upgrade = core.backend.formatUpgrade
+        // The first step is not hurried: older daemons that start with this one are to be heard before it.
+        guard !core.isStopping, upgrade.isFounding, upgrade.admitted > .first else { return }
+        if upgrade != bootstrap.upgrade { bootstrap = (upgrade, core.loop.now) }
+        if core.loop.now - bootstrap.since < Self.fastPollTime { check() }
+    }
+
+    /// Marks this controller's copy of the metadata, and sends the changed format version to every daemon.
+    func announce() {
+        markCopy()
+        for session in sessions.values where session.knowsFormatVersions {
+            session.sendRole(of: core)
+        }
+    }
+
+    // MARK: Controllers
+
+    private func markCopy() {
+        let upgrade = core.backend.formatUpgrade
+        peers.metadataRaft?.mark(upgrade.admitted, for: upgrade.closing?.number ?? 0)
+    }
+
+    /// Every controller marks its own copy. The active one asks repeatedly, because one may return with an empty disk.
+    private func askForMarks() {
+        guard peers.metadataRaft != nil else { return }
+        for view in peers.views() where view.name != core.name {
+            guard asked.insert(view.name).inserted else { continue }
+            peers.send(
+                API.ShowMetadataBackend(), to: view.rpc, timeout: Self.markTimeout
+            ) { [weak self] result in
+                self?.asked.remove(view.name)
+                guard case .success(let response) = result else { return }
+                self?.marked[view.name] = response.marked
+            }
+        }
+    }
+
+    private func controllerDaemons() -> [FormatUpgrade.Daemon] {
+        peers.views().map { view in
+            let isOwn = view.name == core.name
+            let greeting = isOwn ? peers.hello() : hello(ofController: view.name)
+            let marker = isOwn ? peers.metadataRaft?.marked : marked[view.name] ?? 0
+            return FormatUpgrade.Daemon(
+                kind: .controller, name: view.name, version: greeting?.version ?? "",
+                levels: greeting?.levels, isUp: view.reachable,
+                // In etcd the metadata carry the mark themselves.
+                marked: peers.metadataRaft == nil ? nil : marker)
+        }
+    }
+
+    /// Every standby connects to the active controller, with either backend.
+    private func hello(ofController name: String) -> Hello? {
+        sessions.values.filter {
+            $0.connection.peer?.role == .controller && $0.connection.peer?.name == name
+        }.max { $0.id < $1.id }?.connection.peer
+    }
+
+    // MARK: Routers
+
+    /// A router counts as up if the current `check` has seen it.
+    private func routerDaemons(_ now: Instant) -> [FormatUpgrade.Daemon] {
+        versions.routers.sorted { $0.key < $1.key }.map { _, router in
+            FormatUpgrade.Daemon(
+                kind: .router, name: router.hello.name, version: router.hello.version,
+                levels: router.hello.levels, isUp: router.seenAt == now, marked: nil)
+        }
+    }
+}
