@@ -36,6 +36,23 @@ def test_the_reply_to_the_name_does_not_affect_the_run(reply):
     assert names == [[b"SETNAME", b"kvbench"]] * 2
 
 
+def test_a_proxy_that_hangs_up_before_its_reply_to_the_password_gets_no_name_again():
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            while (data := self.request.recv(65536)) and b"SETNAME" not in data:
+                self.request.sendall(b"+OK\r\n")
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            done = run("kvbench", "--port", server.server_address[1], "--command", "set", "--connections", 1,
+                       "--requests", 5, "--json", env={"REDISCLI_AUTH": "secret"})
+        finally:
+            server.shutdown()
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert json.loads(done.stdout)["errors"] == {}
+
+
 def test_load_who_names_kvbench(cluster):
     done = run("kvbench", "--port", cluster.resp_port, "--table", "named", "--workload", "put", "--requests", 200)
     assert done.returncode == 0, done.stdout + done.stderr

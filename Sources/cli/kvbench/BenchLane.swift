@@ -96,7 +96,8 @@ final class BenchLane: TCPConnectionDelegate {
     func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?) {
         let lost = waiting
         // Proxies such as twemproxy close the connection after a command that they do not know.
-        let refusedName = isOpen && !isSettled && awaitsName && !awaitsGreeting && lost.isEmpty
+        let mayRefuseName = isOpen && awaitsName
+        if mayRefuseName { sendsName = false }
         inFlight = 0
         oldest = 0
         scanner = ReplyScanner()
@@ -105,8 +106,7 @@ final class BenchLane: TCPConnectionDelegate {
         isOpen = false
         self.connection = nil
         guard !run.isOver else { return }
-        if refusedName {
-            sendsName = false
+        if mayRefuseName, !isSettled, lost.isEmpty {
             run.loop.schedule(after: .milliseconds(1)) { [weak self] in self?.connect() }
             return
         }

@@ -149,7 +149,7 @@ extension Membership: DecommissionClient {
 
     func startDrain(_ name: String) throws(DeployError) -> Result<OperationView?, DeployError> {
         let reply = try calls.reply("drain", [name], flags: ["--no-wait"])
-        return reply.status == 0 ? .success(nil) : .failure(DeployError(.refused, reply.message))
+        return reply.status == 0 ? .success(nil) : .failure(reply.error)
     }
 
     func follow(drainOf name: String, _ step: () throws(DeployError) -> DrainWait?)

@@ -36,7 +36,7 @@ enum WhatIfCommand {
                 "until", "TIME", "simulate until this time: march, 2027-03-01, tomorrow, 90d"),
             .option(
                 "plan", "FILE",
-                "save the recommended actions as a plan for: kvctl ops apply FILE"),
+                "save the first possible action as a plan for: kvctl ops apply FILE"),
             .option("compare", "FILE", "compare a saved forecast with what has happened since"),
         ],
         examples: [

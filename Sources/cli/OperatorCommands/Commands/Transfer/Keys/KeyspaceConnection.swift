@@ -108,7 +108,8 @@ final class KeyspaceConnection: KeyServer {
 
     /// Throws if the user may not write one of `keys`.
     func checkWritePermission(on keys: [Bytes]) throws(Failure) {
-        let replies = try session.queueAndDiscard(keys.map { redis("SET") + [$0, []] })
+        let replies = try session.queueAndDiscard(
+            keys.map { redis("SET") + [$0, []] }, retriesWrites: true)
         for case (let key, .error(let message)) in zip(keys, replies) {
             throw Failure(key: key, message)
         }

@@ -42,7 +42,9 @@ final class TableConnection {
 
     /// Throws if the user may not write to the table.
     func checkWritePermission() throws(Failure) {
-        let replies = try session.queueAndDiscard([redis("KV.PUT") + [table, [], []]])
+        // At format version 1 a queued write is always `UNAVAILABLE`.
+        let replies = try session.queueAndDiscard(
+            [redis("KV.PUT") + [table, [], []]], retriesWrites: false)
         for case .error(let message) in replies
         where message.prefix(while: { $0 != " " }) == "NOPERM" {
             throw Failure(.refused, message)
