@@ -9,24 +9,24 @@ extension Archive {
         public var last: Sequencer
     }
 
-    /// Returns earlier writes that a restore to `moment` may lack because their group's sequencers
+    /// Returns earlier writes that a restore to `recoveryPoint` may lack because their group's sequencers
     /// are ahead of the clock, or nil. `clock` is in nanoseconds since 1970.
     public func ahead(
-        of clock: UInt64, _ table: TableID, _ range: KeyRange, at moment: Sequencer
+        of clock: UInt64, _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer
     ) -> Ahead? {
         var found: Ahead?
         /// For each group that is ahead, its last watermark from before that.
         var marks: [GroupID: Sequencer]?
         for set in sets {
             let late = set.parts.filter {
-                $0.table == table && $0.last.time > clock && $0.last > moment
+                $0.table == table && $0.last.time > clock && $0.last > recoveryPoint
                     && $0.range.overlaps(range)
             }
             guard let last = late.map(\.last).max() else { continue }
             let known = marks ?? marksBefore(clock)
             marks = known
             let former = set.runs.filter { $0.mark.time > clock }.map { known[$0.group] ?? .zero }
-            guard let since = former.min(), since < moment else { continue }
+            guard let since = former.min(), since < recoveryPoint else { continue }
             found = Ahead(
                 since: min(since, found?.since ?? since), last: max(last, found?.last ?? last))
         }

@@ -19,12 +19,12 @@ public struct TableEntry: Hashable, Sendable {
 
 /// A recovery point that is exempt from retention.
 public struct PinnedRecoveryPoint: Hashable, Sendable {
-    public var moment: Sequencer
+    public var recoveryPoint: Sequencer
     /// The operator's reason for keeping it.
     public var note: String
 
-    public init(moment: Sequencer, note: String) {
-        self.moment = moment
+    public init(recoveryPoint: Sequencer, note: String) {
+        self.recoveryPoint = recoveryPoint
         self.note = note
     }
 }

@@ -56,9 +56,9 @@ extension Coverage {
         public var isCut: Bool
     }
 
-    /// Returns the ranges of a table whose chain ends before `moment` or at a hole, in order.
+    /// Returns the ranges of a table whose chain ends before `recoveryPoint` or at a hole, in order.
     public func ends(
-        of table: TableID, in range: KeyRange = .all, before moment: Sequencer
+        of table: TableID, in range: KeyRange = .all, before recoveryPoint: Sequencer
     ) -> [End] {
         var ends: [End] = []
         for (interval, bases) in basesByInterval(of: table, in: range) {
@@ -73,7 +73,7 @@ extension Coverage {
             case .hole, .revived, .noPage: isCut = true
             default: isCut = false
             }
-            guard isCut || known < moment else { continue }
+            guard isCut || known < recoveryPoint else { continue }
             if let last = ends.last, last.range.end == interval.start, last.isCut == isCut {
                 ends[ends.count - 1].range.end = interval.end
                 ends[ends.count - 1].known = min(last.known, known)

@@ -82,12 +82,12 @@ struct BreakEvidence {
     }
 
     /// Names the unusable objects that may hold what a chain lacks, if there are any.
-    func attributed(_ stop: CoverageGap, until moment: Sequencer = .highest) -> CoverageGap {
+    func attributed(_ stop: CoverageGap, until recoveryPoint: Sequencer = .highest) -> CoverageGap {
         guard !stop.isDrop else { return stop }
         let known = stop.known ?? .zero
         var names = (unusablePages[stop.table] ?? []).filter {
             $0.header.range.overlaps(stop.range) && $0.header.floor > known
-                && $0.header.floor <= moment
+                && $0.header.floor <= recoveryPoint
         }.map(\.name)
         names += listing.unreadable.filter {
             !Self.hasElapsed(Self.clockSkewMax, from: $0.written, to: min(known.time, end))
@@ -102,12 +102,12 @@ struct BreakEvidence {
         Self.hasElapsed(Self.silenceMax, from: known.time, to: end)
     }
 
-    func hasChanges(of table: TableID, in range: KeyRange, after moment: Sequencer) -> Bool {
-        parts[table]?.contains { $0.last > moment && $0.range.overlaps(range) } ?? false
+    func hasChanges(of table: TableID, in range: KeyRange, after recoveryPoint: Sequencer) -> Bool {
+        parts[table]?.contains { $0.last > recoveryPoint && $0.range.overlaps(range) } ?? false
     }
 
-    func changes(of table: TableID, after moment: Sequencer) -> [ChangePart] {
-        (parts[table] ?? []).filter { $0.last > moment }
+    func changes(of table: TableID, after recoveryPoint: Sequencer) -> [ChangePart] {
+        (parts[table] ?? []).filter { $0.last > recoveryPoint }
     }
 
     /// A time after which no more of a table's changes are missing; nil if none is known.
@@ -174,10 +174,10 @@ struct BreakEvidence {
         return losesWrites ? breaks : []
     }
 
-    /// Unusable objects that keep the streams of a virtual range from reaching `moment`.
-    func objectsAtFault(in keys: KeyRange, at moment: Sequencer) -> [String] {
+    /// Unusable objects that keep the streams of a virtual range from reaching `recoveryPoint`.
+    func objectsAtFault(in keys: KeyRange, at recoveryPoint: Sequencer) -> [String] {
         coverage.ownerships.streams(of: keys.start)
-            .flatMap { coverage.survey($0.stream, keys, at: moment).gaps }
-            .flatMap { attributed($0, until: moment).objects }
+            .flatMap { coverage.survey($0.stream, keys, at: recoveryPoint).gaps }
+            .flatMap { attributed($0, until: recoveryPoint).objects }
     }
 }

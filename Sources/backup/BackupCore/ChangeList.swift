@@ -65,11 +65,11 @@ public struct ChangeList: Sendable {
         _ body: (Change) throws(Failure) -> Void
     ) throws(Failure) {
         try withChanges { (buffer) throws(Failure) in
-            var place = 0
-            while place < buffer.count {
-                let (change, next) = Self.change(in: buffer, at: place)
+            var index = 0
+            while index < buffer.count {
+                let (change, next) = Self.change(in: buffer, at: index)
                 try body(change)
-                place = next
+                index = next
             }
         }
     }
@@ -117,8 +117,8 @@ public struct ChangeList: Sendable {
 
         init(_ change: Change, at offset: Int) {
             var key: UInt64 = 0
-            for place in 0..<8 {
-                key = key << 8 | UInt64(place < change.key.count ? change.key[place] : 0)
+            for index in 0..<8 {
+                key = key << 8 | UInt64(index < change.key.count ? change.key[index] : 0)
             }
             start = Start(table: change.table.rawValue, key: key)
             self.offset = offset
@@ -149,12 +149,12 @@ public struct ChangeList: Sendable {
     }
 
     private static func change(
-        in buffer: UnsafeRawBufferPointer, at place: Int
+        in buffer: UnsafeRawBufferPointer, at index: Int
     ) -> (Change, next: Int) {
         func read(_ offset: Int) -> UInt32 {
-            buffer.loadUnaligned(fromByteOffset: place + offset, as: UInt32.self)
+            buffer.loadUnaligned(fromByteOffset: index + offset, as: UInt32.self)
         }
-        let keyStart = place + headBytes
+        let keyStart = index + headBytes
         let keyEnd = keyStart + Int(read(4))
         let length = read(8)
         let end = length == deleted ? keyEnd : keyEnd + Int(length)
@@ -162,7 +162,7 @@ public struct ChangeList: Sendable {
             table: TableID(read(0)),
             key: UnsafeRawBufferPointer(rebasing: buffer[keyStart..<keyEnd]),
             sequencer: Sequencer(
-                time: buffer.loadUnaligned(fromByteOffset: place + 12, as: UInt64.self),
+                time: buffer.loadUnaligned(fromByteOffset: index + 12, as: UInt64.self),
                 counter: read(20), node: NodeID(read(24))),
             record: length == deleted
                 ? nil : UnsafeRawBufferPointer(rebasing: buffer[keyEnd..<end]))

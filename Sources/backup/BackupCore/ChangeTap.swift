@@ -72,7 +72,7 @@ public struct ChangeTap: Sendable {
     public let bounds: Bounds
     private var groups = SortedRecords<GroupID, HeldChanges>()
     /// All assignments of this node, including groups that have applied nothing here yet.
-    private var duties: [GroupID: BackupDuty] = [:]
+    private var assignments: [GroupID: UploadAssignment] = [:]
     private var spool: [UInt64: SpooledObject] = [:]
     private var longerInterval: Nanoseconds?
     private var isSending = false
@@ -90,7 +90,7 @@ public struct ChangeTap: Sendable {
     /// Returns the initial state for a group that has delivered no changes yet.
     private func beginning(of group: GroupID, from position: LogPosition) -> HeldChanges {
         var held = HeldChanges(group, from: position)
-        held.follow(duties[group])
+        held.follow(assignments[group])
         return held
     }
 
@@ -114,7 +114,7 @@ public struct ChangeTap: Sendable {
     /// Forgets a removed replica. The changes that this node must upload for it are still uploaded.
     public mutating func forget(_ group: GroupID) {
         guard let held = groups[group] else { return }
-        if held.duty != nil, held.isJoined, !held.pieces.isEmpty {
+        if held.assignment != nil, held.isJoined, !held.pieces.isEmpty {
             groups.update(group) { $0.isGone = true }
         } else {
             groups.remove(group)
@@ -127,13 +127,13 @@ public struct ChangeTap: Sendable {
     }
 
     /// Sets all of the node's assignments, and the upload interval if it is not `Bounds.interval`.
-    public mutating func follow(_ all: [BackupDuty], interval: Nanoseconds? = nil) {
+    public mutating func follow(_ all: [UploadAssignment], interval: Nanoseconds? = nil) {
         longerInterval = interval
-        duties = [:]
-        for duty in all { duties[duty.group] = duty }
+        assignments = [:]
+        for assignment in all { assignments[assignment.group] = assignment }
         for group in groups.elements.map(\.group) {
-            let duty = duties[group]
-            groups.update(group) { held in if !held.isGone { held.follow(duty) } }
+            let assignment = assignments[group]
+            groups.update(group) { held in if !held.isGone { held.follow(assignment) } }
         }
     }
 
@@ -178,7 +178,7 @@ public struct ChangeTap: Sendable {
     public mutating func nextToSend(at now: Instant) -> Shipment? {
         guard !isSending, now >= sendNotBefore else { return nil }
         for held in groups.elements where held.lacks || held.lacksSince != nil {
-            groups.update(held.group) { $0.noteLack(at: now) }
+            groups.update(held.group) { $0.recordLack(at: now) }
         }
         let due = groups.elements.filter { !$0.pieces.isEmpty && Self.mayStore($0, at: now) }
         let waiting = isSpoolsTurn ? oldestSpooled(of: due) : nil
@@ -191,7 +191,7 @@ public struct ChangeTap: Sendable {
     }
 
     private static func mayStore(_ held: HeldChanges, at now: Instant) -> Bool {
-        guard held.duty != nil else { return false }
+        guard held.assignment != nil else { return false }
         return !held.lacks || held.lacksSince.map { now - $0 >= lackPatience } == true
     }
 
@@ -291,10 +291,10 @@ public struct ChangeTap: Sendable {
         for (held, bytes) in largest {
             // An object has more than its bound when a single piece has.
             let next = held.pieces.first { $0.spooled == nil }?.changes.byteCount ?? 0
-            let hasRoom = room >= UInt64(max(next, bounds.objectBytes))
+            let hasSpace = room >= UInt64(max(next, bounds.objectBytes))
             if bytes > bounds.groupBytes || total > bounds.nodeBytes && bytes > 0 {
                 total -= bytes
-                guard hasRoom, held.isJoined else {
+                guard hasSpace, held.isJoined else {
                     groups.update(held.group) { $0.begin(at: held.end) }
                     continue
                 }
@@ -303,13 +303,14 @@ public struct ChangeTap: Sendable {
                 let isDue = held.pieces.contains {
                     $0.spooled == nil && ($0.since < old || $0.run.before.index < end)
                 }
-                guard hasRoom, isDue else { continue }
+                guard hasSpace, isDue else { continue }
             }
             chosen.append(held)
         }
         guard let first = chosen.first else { return nil }
         // Changes that other nodes normally upload do not share an object with this node's own.
-        return load(chosen.filter { ($0.duty == nil) == (first.duty == nil) }.map(\.group))
+        return load(
+            chosen.filter { ($0.assignment == nil) == (first.assignment == nil) }.map(\.group))
     }
 
     /// Records that the shipment is on disk as object `number`, which exceeds all earlier numbers.
@@ -360,7 +361,7 @@ public struct ChangeTap: Sendable {
 
     /// The uploaded position of each group that is assigned to this node.
     public var progress: [(group: GroupID, position: LogPosition)] {
-        groups.elements.filter { $0.duty != nil && $0.stored != LogPosition() }
+        groups.elements.filter { $0.assignment != nil && $0.stored != LogPosition() }
             .map { ($0.group, $0.stored) }
     }
 
@@ -382,16 +383,16 @@ public struct ChangeTap: Sendable {
     /// `problem` is why the last upload failed. Without an assignment, no upload would clear it.
     public func report(_ problem: String, at now: Instant) -> BackupReport {
         BackupReport(
-            duties: groups.elements.compactMap { held in
-                held.duty.map { number in
-                    DutyReport(
+            assignments: groups.elements.compactMap { held in
+                held.assignment.map { number in
+                    UploadReport(
                         group: held.group, number: number, stored: held.stored.index,
                         storedTerm: held.stored.term, mark: held.mark,
                         lag: held.pieces.first.map { now - $0.since } ?? .zero, gap: held.gap)
                 }
             },
             lacking: groups.elements.filter { !$0.isJoined }.map(\.group),
-            problem: groups.elements.contains { $0.duty != nil } ? problem : "",
+            problem: groups.elements.contains { $0.assignment != nil } ? problem : "",
             heldBytes: UInt64(heldBytes), spooledBytes: spooledBytes)
     }
 }

@@ -51,7 +51,7 @@ public struct Coverage {
                     isUsable: archive.isUsable(page.name) && logs.isAboveLostChanges(start)))
             cut(header.table, header.range)
         }
-        for (place, set) in archive.sets.enumerated() {
+        for (index, set) in archive.sets.enumerated() {
             for run in set.runs {
                 for event in run.events {
                     cut(event.table, event.range)
@@ -60,7 +60,7 @@ public struct Coverage {
                     guard case .created(let partitioning) = event.kind else { continue }
                     let position = LogPosition(index: event.index, term: run.term(at: event.index))
                     let start = WalkStart(
-                        group: run.group, position: position, floor: event.sequencer, set: place)
+                        group: run.group, position: position, floor: event.sequencer, set: index)
                     bases[event.table, default: []].append(
                         Base(
                             range: event.range, start: start, partitioning: partitioning,
@@ -93,12 +93,12 @@ public struct Coverage {
         return strict
     }
 
-    /// Plans the restore of a range of routed keys to `moment`. Nil selects the newest state of
+    /// Plans the restore of a range of routed keys to `recoveryPoint`. Nil selects the newest state of
     /// each part, up to the end of its chain or a break; `RestoreAssessment` tells which.
     public func plan(
-        _ table: TableID, _ range: KeyRange = .all, at moment: Sequencer?
+        _ table: TableID, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
-        let (plan, gaps) = survey(table, range, at: moment)
+        let (plan, gaps) = survey(table, range, at: recoveryPoint)
         if let gap = gaps.first { throw gap }
         guard let plan else {
             throw CoverageGap(table: table, range: range, reason: .noPage, known: nil, next: nil)
@@ -106,17 +106,17 @@ public struct Coverage {
         return plan
     }
 
-    /// Returns the nearest times before and after `moment` at which the whole range is restorable.
+    /// Returns the nearest times before and after `recoveryPoint` at which the whole range is restorable.
     public func nearest(
-        to moment: Sequencer, _ table: TableID, _ range: KeyRange = .all
+        to recoveryPoint: Sequencer, _ table: TableID, _ range: KeyRange = .all
     ) -> (before: Sequencer?, after: Sequencer?) {
         func search(
             _ step: ([CoverageGap]) -> Sequencer?
         ) -> Sequencer? {
-            var place = moment
+            var place = recoveryPoint
             for _ in 0..<Self.triesMax {
                 let gaps = survey(table, range, at: place).gaps
-                if gaps.isEmpty { return place == moment ? nil : place }
+                if gaps.isEmpty { return place == recoveryPoint ? nil : place }
                 guard let next = step(gaps), next != place else { return nil }
                 place = next
             }
@@ -135,20 +135,21 @@ public struct Coverage {
     }
 
     /// Returns the unbroken period in which all of a table can be restored, or nil. Nothing after
-    /// `moment` is considered. With `awaitsLog`, a new page that the stored log has not reached is
+    /// `recoveryPoint` is considered. With `awaitsLog`, a new page that the stored log has not reached is
     /// left out, instead of starting a period.
     public func span(
-        of table: TableID, in range: KeyRange = .all, until moment: Sequencer = .highest,
+        of table: TableID, in range: KeyRange = .all, until recoveryPoint: Sequencer = .highest,
         awaitsLog: Bool = false
     ) -> ClosedRange<Sequencer>? {
         var (oldest, newest) = (Sequencer.zero, Sequencer.highest)
         for (interval, bases) in basesByInterval(of: table, in: range) {
-            let usable = bases.filter { $0.isUsable && $0.start.floor <= moment }
+            let usable = bases.filter { $0.isUsable && $0.start.floor <= recoveryPoint }
             guard var last = usable.first else { return nil }
             var trail = Trail()
             func end(from base: Base) -> Walk {
                 logs.walk(
-                    interval.start, of: table, from: base.start, until: moment, along: &trail)
+                    interval.start, of: table, from: base.start, until: recoveryPoint, along: &trail
+                )
             }
             var way = end(from: last)
             for older in usable.dropFirst() {
@@ -173,24 +174,24 @@ public struct Coverage {
 
     /// Returns the restore plan, or else every gap in the range.
     func survey(
-        _ table: TableID, _ range: KeyRange, at moment: Sequencer?
+        _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
-        let moment = skipsGaps ? moment ?? archive.newest : moment
+        let recoveryPoint = skipsGaps ? recoveryPoint ?? archive.newest : recoveryPoint
         var pieces: [RestorePlan.Piece] = []
         var gaps: [CoverageGap] = []
         var sets: Set<Int> = []
         var partitioning: Partitioning?
         for (interval, bases) in basesByInterval(of: table, in: range) {
-            switch state(of: interval, table, bases, at: moment) {
+            switch state(of: interval, table, bases, at: recoveryPoint) {
             case .success(let found):
                 partitioning = found.base.partitioning
                 sets.formUnion(found.walk.sets)
                 let piece = RestorePlan.Piece(
                     range: interval, page: found.base.page, floor: found.base.start.floor,
-                    moment: found.walk.known, owner: found.walk.owner
+                    recoveryPoint: found.walk.known, owner: found.walk.owner
                 ).starting(at: found.walk.flush)
                 if let last = pieces.last, last.page == piece.page, last.floor == piece.floor,
-                    last.moment == piece.moment, last.owner == piece.owner,
+                    last.recoveryPoint == piece.recoveryPoint, last.owner == piece.owner,
                     last.range.end == interval.start
                 {
                     pieces[pieces.count - 1].range.end = interval.end
@@ -200,8 +201,8 @@ public struct Coverage {
             case .failure(let gap): gaps.append(gap)
             }
         }
-        if skipsGaps, let moment, !gaps.isEmpty, !gaps.contains(where: \.isDrop),
-            let plan = planSkipping(gaps, of: table, range, at: moment)
+        if skipsGaps, let recoveryPoint, !gaps.isEmpty, !gaps.contains(where: \.isDrop),
+            let plan = planSkipping(gaps, of: table, range, at: recoveryPoint)
         {
             return (plan, [])
         }
@@ -217,10 +218,10 @@ public struct Coverage {
     /// The last stored flush of any of these keys in a period, whether or not a chain leads to it.
     func lastFlush(
         of table: TableID, _ range: KeyRange, after floor: Sequencer,
-        until moment: Sequencer = .highest
+        until recoveryPoint: Sequencer = .highest
     ) -> Sequencer? {
         flushes[table]?.filter {
-            $0.sequencer > floor && $0.sequencer <= moment && $0.range.overlaps(range)
+            $0.sequencer > floor && $0.sequencer <= recoveryPoint && $0.range.overlaps(range)
         }.map(\.sequencer).max()
     }
 
@@ -246,18 +247,18 @@ public struct Coverage {
         for cut in cuts[table] ?? [] where cut != range.start && range.contains(cut) {
             bounds.append(cut)
         }
-        return bounds.indices.map { place in
+        return bounds.indices.map { index in
             KeyRange(
-                start: bounds[place], end: place + 1 < bounds.count ? bounds[place + 1] : range.end)
+                start: bounds[index], end: index + 1 < bounds.count ? bounds[index + 1] : range.end)
         }
     }
 
     /// `bases` is sorted newest first. The newest usable one reaches as far as any, because an
     /// older one would have to pass through the same log.
     func state(
-        of interval: KeyRange, _ table: TableID, _ bases: [Base], at moment: Sequencer?
+        of interval: KeyRange, _ table: TableID, _ bases: [Base], at recoveryPoint: Sequencer?
     ) -> Result<(base: Base, walk: Walk), CoverageGap> {
-        let end = moment ?? .highest
+        let end = recoveryPoint ?? .highest
         let later = bases.last { $0.isUsable && $0.start.floor > end }?.start.floor
         guard let base = bases.first(where: { $0.isUsable && $0.start.floor <= end }) else {
             return .failure(
@@ -269,7 +270,7 @@ public struct Coverage {
         var isDropped = false
         if case .dropped = obstacle { isDropped = true }
         // The newest state is what there is, unless there is none.
-        if moment == nil, !isDropped { return .success((base, walk)) }
+        if recoveryPoint == nil, !isDropped { return .success((base, walk)) }
         return .failure(
             CoverageGap(
                 table: table, range: interval, reason: obstacle, known: walk.known,
@@ -280,12 +281,12 @@ public struct Coverage {
         for pieces: [RestorePlan.Piece], of table: TableID, in range: KeyRange, _ sets: Set<Int>
     ) -> [ChangePart] {
         let floor = pieces.map(\.floor).min() ?? .zero
-        let moment = pieces.map(\.moment).max() ?? .zero
+        let recoveryPoint = pieces.map(\.recoveryPoint).max() ?? .zero
         return sets.sorted().flatMap { set in
             archive.sets[set].parts.filter { part in
                 // A key of a part that is missing goes another way.
                 part.table == table && part.range.overlaps(range) && part.last > floor
-                    && part.first <= moment && archive.isUsable(part.name)
+                    && part.first <= recoveryPoint && archive.isUsable(part.name)
             }
         }
     }

@@ -73,7 +73,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
     public var message: String {
         switch reason {
         case .noPage: "the backup does not go back that far"
-        case .dropped(let moment): "the table was dropped at \(moment.utc)"
+        case .dropped(let recoveryPoint): "the table was dropped at \(recoveryPoint.utc)"
         case .ends(let group, let index):
             "changes of \(Self.name(of: group)) after log entry \(index) are not backed up yet"
         case .handover(let group):
@@ -87,9 +87,9 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case .revived(let group):
             "group \(group) diverged after an unsafe quorum recovery, and had not been backed"
                 + " up again by that time"
-        case .span(let group, let moment):
+        case .span(let group, let recoveryPoint):
             "all replicas of group \(group) were down at that time; its next recovery point is"
-                + " \(moment.utc)"
+                + " \(recoveryPoint.utc)"
         case .expired:
             "changes from that time were deleted: they are past the backup's retention period"
         case .unusable(let names):

@@ -11,16 +11,18 @@ extension Coverage {
     /// The plan for a table at a requested point, or with nil at the latest one. Unlike a plan for a table ID, it
     /// divides no program and no collection.
     public func plan(
-        restoring table: Table, _ range: KeyRange = .all, at moment: Sequencer?
+        restoring table: Table, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
-        if let moment {
-            return try plan(table.id, range, at: points(of: table, containing: moment))
+        if let recoveryPoint {
+            return try plan(table.id, range, at: points(of: table, containing: recoveryPoint))
         }
         let latest = try plan(table.id, range, at: nil)
-        guard table.database != nil, latest.moments.lowerBound < latest.moments.upperBound else {
+        guard table.database != nil,
+            latest.recoveryPoints.lowerBound < latest.recoveryPoints.upperBound
+        else {
             return latest
         }
-        var points = RecoveryPoints(latest.moments.upperBound)
+        var points = RecoveryPoints(latest.recoveryPoints.upperBound)
         for shard in atomicRanges(of: table, in: latest) {
             points.set(try latestCommonPoint(of: shard, in: latest), in: shard)
         }
@@ -59,7 +61,8 @@ extension Coverage {
         }
         // Only keys that different groups owned at the same time prove that `_keys` was split. The ends of two
         // chains may also lie before and after a move.
-        let simultaneous = survey(table.id, whole, at: latest.moments.lowerBound).plan ?? latest
+        let simultaneous =
+            survey(table.id, whole, at: latest.recoveryPoints.lowerBound).plan ?? latest
         var ranges: [KeyRange] = []
         var owner: GroupID?
         for piece in simultaneous.pieces {
@@ -77,8 +80,8 @@ extension Coverage {
     private func latestCommonPoint(
         of shard: KeyRange, in latest: RestorePlan
     ) throws(CoverageGap) -> Sequencer {
-        let ends = Set(latest.pieces(in: shard).map(\.moment))
-        var point = ends.min() ?? latest.moments.lowerBound
+        let ends = Set(latest.pieces(in: shard).map(\.recoveryPoint))
+        var point = ends.min() ?? latest.recoveryPoints.lowerBound
         guard ends.count > 1 else { return point }
         while true {
             let gaps = survey(latest.table, shard, at: point).gaps

@@ -13,7 +13,7 @@ public struct ShardBreak: Sendable {
 
 extension Coverage {
     /// Nil for a table that is known not to be a database, and so has no collections.
-    public func shardBreak(of table: TableID, _ shard: KeyRange, before moment: Sequencer)
+    public func shardBreak(of table: TableID, _ shard: KeyRange, before recoveryPoint: Sequencer)
         -> ShardBreak?
     {
         let entries = archive.tables.filter { $0.table.id == table }
@@ -21,23 +21,26 @@ extension Coverage {
             return nil
         }
         let strict = strict
-        let stops = strict.survey(table, shard, at: moment).gaps
+        let stops = strict.survey(table, shard, at: recoveryPoint).gaps
         let end = strict.survey(table, shard, at: .highest).gaps.compactMap(\.known).max()
         let gaps = stops.filter { !$0.isEnd || $0.known != end }.map(\.range)
         guard !gaps.isEmpty else { return ShardBreak(gaps: [], earlier: nil) }
-        return ShardBreak(gaps: gaps, earlier: strict.lastPlan(of: table, shard, moment))
+        return ShardBreak(gaps: gaps, earlier: strict.lastPlan(of: table, shard, recoveryPoint))
     }
 
     /// The last state of the whole range before a point that the backup does not cover.
-    private func lastPlan(of table: TableID, _ range: KeyRange, _ moment: Sequencer) -> RestorePlan?
+    private func lastPlan(of table: TableID, _ range: KeyRange, _ recoveryPoint: Sequencer)
+        -> RestorePlan?
     {
-        nearest(to: moment, table, range).before.flatMap { survey(table, range, at: $0).plan }
+        nearest(to: recoveryPoint, table, range).before.flatMap {
+            survey(table, range, at: $0).plan
+        }
     }
 
     /// Applies every readable change to the newest readable pages. A key whose last change is missing
     /// gets an older version, so the result may be a state that never existed.
     func planSkipping(
-        _ gaps: [CoverageGap], of table: TableID, _ range: KeyRange, at moment: Sequencer
+        _ gaps: [CoverageGap], of table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer
     ) -> RestorePlan? {
         var range = range
         if table.isStream, !gaps.allSatisfy(\.isEnd) {
@@ -52,15 +55,15 @@ extension Coverage {
         // A split `_keys` is restored in the parts that it had before the gap.
         let earlier =
             partitioning == .range && !table.isStream
-            ? strict.lastPlan(of: table, range, moment) : nil
+            ? strict.lastPlan(of: table, range, recoveryPoint) : nil
         let pieces = intervals.map { interval, bases in
-            let base = bases.first { $0.isUsable && $0.start.floor <= moment }
+            let base = bases.first { $0.isUsable && $0.start.floor <= recoveryPoint }
             let floor = base?.start.floor ?? .zero
             return RestorePlan.Piece(
-                range: interval, page: base?.page, floor: floor, moment: moment,
+                range: interval, page: base?.page, floor: floor, recoveryPoint: recoveryPoint,
                 owner: earlier?.pieces(in: interval).first?.owner ?? .none
             )
-            .starting(at: lastFlush(of: table, interval, after: floor, until: moment))
+            .starting(at: lastFlush(of: table, interval, after: floor, until: recoveryPoint))
         }
         let superseded = archive.superseded
         let sets = archive.sets.indices.filter { !superseded.contains(archive.sets[$0].name) }

@@ -32,7 +32,7 @@ struct HeldChanges: Sendable {
     /// The last log index at which the uploaded changes have a gap.
     private var lastGap = LogIndex.none
     /// The number of the upload assignment, if this node has it.
-    private(set) var duty: UInt64?
+    private(set) var assignment: UInt64?
     /// Whether the replica was removed. The group is forgotten once the rest is uploaded.
     var isGone = false
     /// `base` is where the cluster's format version first allowed backups, so no other node has earlier changes.
@@ -54,9 +54,11 @@ struct HeldChanges: Sendable {
     /// drop them once later ones are uploaded. This also applies if no upload is known: a new
     /// replica learns of uploads from the controller, and a new controller only from an assigned
     /// node.
-    var lacks: Bool { duty != nil && !isJoined && !(isFirstCapture && stored == LogPosition()) }
+    var lacks: Bool {
+        assignment != nil && !isJoined && !(isFirstCapture && stored == LogPosition())
+    }
 
-    mutating func noteLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
+    mutating func recordLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
 
     /// Changes up to this index are neither uploaded nor held. If no upload is known, that covers
     /// everything before the held changes, since the backup was off or never ran.
@@ -113,10 +115,10 @@ struct HeldChanges: Sendable {
     // MARK: Duty
 
     /// Sets the upload assignment. Nil means that this node does not have it.
-    mutating func follow(_ duty: BackupDuty?) {
-        self.duty = duty?.number
-        guard let duty else { return }
-        didStore(LogPosition(index: duty.stored, term: duty.storedTerm))
+    mutating func follow(_ assignment: UploadAssignment?) {
+        self.assignment = assignment?.number
+        guard let assignment else { return }
+        didStore(LogPosition(index: assignment.stored, term: assignment.storedTerm))
     }
 
     // MARK: Going
@@ -166,17 +168,17 @@ struct HeldChanges: Sendable {
         base = pieces.first?.run.before ?? first.run.end
     }
 
-    mutating func close(_ places: Range<Int>) {
-        for place in places { pieces[place].isClosed = true }
+    mutating func close(_ indexes: Range<Int>) {
+        for index in indexes { pieces[index].isClosed = true }
     }
 
     /// Records that the piece with this run, if it is still held, has been spooled.
     mutating func didSpool(_ run: GroupRun, in object: UInt64) {
-        guard let place = pieces.firstIndex(where: { $0.run == run && $0.spooled == nil }) else {
+        guard let index = pieces.firstIndex(where: { $0.run == run && $0.spooled == nil }) else {
             return
         }
-        pieces[place].changes = ChangeList()
-        pieces[place].spooled = object
+        pieces[index].changes = ChangeList()
+        pieces[index].spooled = object
     }
 
     /// Whether `position` is at or after the end of the run, in the same log. After a quorum

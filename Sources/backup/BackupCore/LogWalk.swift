@@ -79,18 +79,18 @@ struct LogIndexes {
     init(_ archive: Archive) {
         strangers = archive.strangers
         let superseded = archive.superseded
-        for (place, set) in archive.sets.enumerated() where !superseded.contains(set.name) {
+        for (index, set) in archive.sets.enumerated() where !superseded.contains(set.name) {
             let lost = set.parts.filter { !archive.isUsable($0.name) }
-            if !lost.isEmpty { self.lost[place] = Dictionary(grouping: lost, by: \.table) }
+            if !lost.isEmpty { self.lost[index] = Dictionary(grouping: lost, by: \.table) }
             for run in set.runs {
-                runs[run.group, default: []].append(Stored(set: place, run: run))
+                runs[run.group, default: []].append(Stored(set: index, run: run))
                 for event in run.events {
                     guard case .activated(let source, let floor) = event.kind, source != .none
                     else { continue }
                     let position = LogPosition(index: event.index, term: run.term(at: event.index))
                     activations[floor, default: []].append(
                         Activation(
-                            set: place, group: run.group, position: position, event: event))
+                            set: index, group: run.group, position: position, event: event))
                 }
             }
         }
@@ -102,21 +102,21 @@ struct LogIndexes {
             }
             runs[group]?.sort { $0.run.before.index < $1.run.before.index }
             var reach = LogIndex.none
-            for place in runs[group]!.indices {
-                let run = runs[group]![place].run
+            for index in runs[group]!.indices {
+                let run = runs[group]![index].run
                 if run.before.index > reach {
                     holeEnds[group] = run.mark == .zero ? .highest : run.mark
                 }
-                reach = max(reach, runs[group]![place].reach)
-                runs[group]![place].reach = reach
+                reach = max(reach, runs[group]![index].reach)
+                runs[group]![index].reach = reach
             }
         }
     }
 
     var endOfLastHole: Sequencer { holeEnds.values.max() ?? .zero }
 
-    func hasHole(in group: GroupID, endingAfter moment: Sequencer) -> Bool {
-        holeEnds[group] ?? .zero > moment
+    func hasHole(in group: GroupID, endingAfter recoveryPoint: Sequencer) -> Bool {
+        holeEnds[group] ?? .zero > recoveryPoint
     }
 
     /// Whether the start is above all changes that its group lost. Otherwise those would be
@@ -129,10 +129,10 @@ struct LogIndexes {
     /// the recovery point, are not needed.
     private func missing(
         _ key: Bytes, of table: TableID, in set: Int, behind known: Sequencer,
-        until moment: Sequencer
+        until recoveryPoint: Sequencer
     ) -> String? {
         lost[set]?[table]?.first {
-            $0.last > known && $0.first <= moment && $0.range.contains(key)
+            $0.last > known && $0.first <= recoveryPoint && $0.range.contains(key)
         }?.name
     }
 
@@ -141,10 +141,10 @@ struct LogIndexes {
         case obstacle(CoverageGap.Reason, next: Sequencer?)
     }
 
-    /// The run that leads furthest from a position, for a state as of `moment`.
+    /// The run that leads furthest from a position, for a state as of `recoveryPoint`.
     private func next(
         _ group: GroupID, _ position: LogPosition, _ key: Bytes, _ table: TableID,
-        behind known: Sequencer, until moment: Sequencer
+        behind known: Sequencer, until recoveryPoint: Sequencer
     ) -> Step {
         let stored = runs[group] ?? []
         // Find the first run that begins after the position.
@@ -162,10 +162,10 @@ struct LogIndexes {
         var span: Sequencer?
         var lost: [String] = []
         var isForked = forks[group]?.isLost(position) == true
-        var place = behind
-        while place > 0, stored[place - 1].reach > position.index {
-            place -= 1
-            let run = stored[place].run
+        var index = behind
+        while index > 0, stored[index - 1].reach > position.index {
+            index -= 1
+            let run = stored[index].run
             guard run.goesOn(from: position), best.map({ run.isBetter(than: $0.run) }) ?? true
             else {
                 continue
@@ -173,13 +173,13 @@ struct LogIndexes {
             if !isAboveLostChanges(WalkStart(group: group, position: run.end, floor: known)) {
                 isForked = true
             } else if let name = missing(
-                key, of: table, in: stored[place].set, behind: known, until: moment)
+                key, of: table, in: stored[index].set, behind: known, until: recoveryPoint)
             {
                 lost.append(name)
-            } else if run.isSpan, run.mark > moment {
+            } else if run.isSpan, run.mark > recoveryPoint {
                 span = min(span ?? run.mark, run.mark)
             } else {
-                best = stored[place]
+                best = stored[index]
             }
         }
         if let best { return .run(best) }
@@ -200,11 +200,11 @@ struct LogIndexes {
 
     /// Omits the sets that an earlier walk on the same trail returned.
     func walk(
-        _ key: Bytes, of table: TableID, from start: WalkStart, until moment: Sequencer,
+        _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         along trail: inout Trail
     ) -> Walk {
         var passed: [Trail.Place] = []
-        var walk = walk(key, of: table, from: start, until: moment) { group, position in
+        var walk = walk(key, of: table, from: start, until: recoveryPoint) { group, position in
             let place = Trail.Place(group: group, position: position)
             if let end = trail.ends[place] { return end }
             passed.append(place)
@@ -217,10 +217,10 @@ struct LogIndexes {
         return walk
     }
 
-    /// `moment` must not be below the start's floor. `known` returns the result of a walk from a
+    /// `recoveryPoint` must not be below the start's floor. `known` returns the result of a walk from a
     /// given entry, if that is already known.
     func walk(
-        _ key: Bytes, of table: TableID, from start: WalkStart, until moment: Sequencer,
+        _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         known: (GroupID, LogPosition) -> Walk? = { _, _ in nil }
     ) -> Walk {
         // Only the creation event proves that a table had no earlier records.
@@ -228,14 +228,14 @@ struct LogIndexes {
         var (group, position) = (start.group, start.position)
         /// The group to which the keys were fenced, until their activation has been found.
         var heir: GroupID?
-        following: while heir != nil || walk.known < moment {
+        following: while heir != nil || walk.known < recoveryPoint {
             if heir == nil, let end = known(group, position) {
                 walk.known = max(walk.known, end.known)
                 (walk.obstacle, walk.next) = (end.obstacle, end.next)
                 return walk
             }
             let stored: Stored
-            switch next(group, position, key, table, behind: walk.known, until: moment) {
+            switch next(group, position, key, table, behind: walk.known, until: recoveryPoint) {
             case .run(let found): stored = found
             case .obstacle(let reason, let next):
                 (walk.obstacle, walk.next) = (heir.map { .handover($0) } ?? reason, next)
@@ -250,8 +250,8 @@ struct LogIndexes {
             for event in stored.events[table] ?? []
             where event.index > position.index && event.range.contains(key) {
                 // Nothing was written between the fence and what comes now.
-                if event.sequencer > moment, heir == nil || event.takesBack {
-                    walk.known = moment
+                if event.sequencer > recoveryPoint, heir == nil || event.takesBack {
+                    walk.known = recoveryPoint
                     return walk
                 }
                 switch event.kind {
@@ -272,8 +272,8 @@ struct LogIndexes {
                         walk.obstacle = .hole(group, position.index, event.index)
                         return walk
                     }
-                    walk.known = min(floor, moment)
-                    guard floor < moment else { return walk }
+                    walk.known = min(floor, recoveryPoint)
+                    guard floor < recoveryPoint else { return walk }
                     if let next = activations[floor]?.first(where: {
                         $0.event.table == table && $0.event.range.contains(key)
                             && $0.event.kind == .activated(from: group, floor: floor)
@@ -297,7 +297,7 @@ struct LogIndexes {
             position = stored.run.end
             if heir == nil { walk.known = max(walk.known, stored.run.mark) }
         }
-        walk.known = min(walk.known, moment)
+        walk.known = min(walk.known, recoveryPoint)
         return walk
     }
 }

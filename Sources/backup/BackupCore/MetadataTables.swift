@@ -33,9 +33,9 @@ public struct MetadataTables: Hashable, Sendable {
 }
 
 extension Archive {
-    /// Corrects `tables(at: moment)`. The result holds only for that point, and must not be stored.
-    public mutating func adopt(_ metadata: MetadataTables, at moment: Sequencer?) {
-        let end = moment ?? .highest
+    /// Corrects `tables(at: recoveryPoint)`. The result holds only for that point, and must not be stored.
+    public mutating func adopt(_ metadata: MetadataTables, at recoveryPoint: Sequencer?) {
+        let end = recoveryPoint ?? .highest
         let changes = tables.flatMap { [$0.since, $0.until ?? .zero] } + [oldest ?? .zero]
         // Otherwise the catalog is right about the tables that it has.
         let isNewer =
@@ -77,7 +77,7 @@ extension Archive {
 }
 
 extension TableEntry {
-    fileprivate func exists(at moment: Sequencer) -> Bool {
-        since <= moment && until.map { moment < $0 } ?? true
+    fileprivate func exists(at recoveryPoint: Sequencer) -> Bool {
+        since <= recoveryPoint && until.map { recoveryPoint < $0 } ?? true
     }
 }

@@ -44,7 +44,7 @@ public struct NewestChanges {
             pieces[index].range.contains(change.key)
         else { return false }
         let piece = pieces[index]
-        return change.sequencer > piece.floor && change.sequencer <= piece.moment
+        return change.sequencer > piece.floor && change.sequencer <= piece.recoveryPoint
     }
 
     private mutating func narrow() {

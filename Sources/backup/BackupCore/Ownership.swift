@@ -8,33 +8,33 @@ import ShardCore
 /// point are known before any record is read.
 public struct Ownership: Hashable, Sendable {
     public var placement: QuorumPlacement
-    public var terms: QuorumPolicy
+    public var policy: QuorumPolicy
 
-    public init(_ placement: QuorumPlacement, _ terms: QuorumPolicy) {
+    public init(_ placement: QuorumPlacement, _ policy: QuorumPolicy) {
         self.placement = placement
-        self.terms = terms
+        self.policy = policy
     }
 
     /// Whether the replica is an owner that is not still receiving its data.
     func isFilled(_ replica: ReplicaID) -> Bool {
-        placement.owners.contains(replica) && placement.newcomer != replica
+        placement.owners.contains(replica) && placement.joiningOwner != replica
     }
 
     /// Whether these owners form a read quorum. The former owners do not suffice once reads include
     /// the joining one, since the next placement writes without them and they may not know it.
     func canBeRead(from filled: [ReplicaID]) -> Bool {
         let readers = placement.readers
-        return readers.count(where: filled.contains) >= terms.among(readers.count).reads
+        return readers.count(where: filled.contains) >= policy.among(readers.count).reads
     }
 
     func encode(into writer: inout ByteWriter) {
         placement.encode(into: &writer)
-        terms.encode(into: &writer)
+        policy.encode(into: &writer)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
         placement = try QuorumPlacement(from: &reader)
-        terms = try QuorumPolicy(from: &reader)
+        policy = try QuorumPolicy(from: &reader)
     }
 }
 

@@ -41,10 +41,10 @@ public struct PageIndex: Sendable {
 
     private mutating func insert(_ piece: Piece, _ table: TableID) {
         forget(piece.range, of: table)
-        let place = pieces[table]?.firstIndex {
+        let index = pieces[table]?.firstIndex {
             compareBytes(piece.range.start, $0.range.start) < 0
         }
-        pieces[table, default: []].insert(piece, at: place ?? pieces[table]?.count ?? 0)
+        pieces[table, default: []].insert(piece, at: index ?? pieces[table]?.count ?? 0)
     }
 
     /// Forgets a range that has left the group, or whose pages are unknown.
@@ -68,16 +68,16 @@ public struct PageIndex: Sendable {
 
     /// Counts an uploaded change of `bytes` against the key's page.
     public mutating func count(_ key: UnsafeRawBufferPointer, of table: TableID, bytes: UInt64) {
-        guard let place = place(of: key, in: table) else { return }
-        let changed = pieces[table]?[place].changed ?? 0
+        guard let index = position(of: key, in: table) else { return }
+        let changed = pieces[table]?[index].changed ?? 0
         let (sum, isTooMuch) = changed.addingReportingOverflow(bytes)
-        pieces[table]?[place].changed = isTooMuch ? .max : sum
+        pieces[table]?[index].changed = isTooMuch ? .max : sum
     }
 
-    private func place(of key: UnsafeRawBufferPointer, in table: TableID) -> Int? {
+    private func position(of key: UnsafeRawBufferPointer, in table: TableID) -> Int? {
         guard let list = pieces[table] else { return nil }
-        let place = Self.firstPlace(in: list, notBelow: key)
-        return place < list.count && list[place].range.contains(key) ? place : nil
+        let index = Self.firstPlace(in: list, notBelow: key)
+        return index < list.count && list[index].range.contains(key) ? index : nil
     }
 
     /// Returns the index of the first piece that does not end before the key.

@@ -44,13 +44,14 @@ public struct PageRenewal {
     }
 
     private func isOutdated(
-        _ base: Coverage.Base, of table: TableID, at key: Bytes, by moment: Sequencer
+        _ base: Coverage.Base, of table: TableID, at key: Bytes, by recoveryPoint: Sequencer
     ) -> Bool {
         let later = (parts[table] ?? []).prefix { $0.last > base.start.floor }
         // Anything may have been deleted during a gap.
         return later.contains { $0.range.overlaps(base.range) }
             || coverage.lastFlush(of: table, base.range, after: base.start.floor) != nil
-            || coverage.logs.walk(key, of: table, from: base.start, until: moment).obstacle != nil
+            || coverage.logs.walk(key, of: table, from: base.start, until: recoveryPoint).obstacle
+                != nil
     }
 }
 

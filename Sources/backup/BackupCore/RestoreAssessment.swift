@@ -54,12 +54,12 @@ public struct RestoreAssessment: Sendable {
     /// Everything that makes the restore incomplete, by table name.
     public let problems: [(name: String, problem: String)]
 
-    /// `moment`: nil for the newest state of each key range.
+    /// `recoveryPoint`: nil for the newest state of each key range.
     public init(
-        _ archive: Archive, at moment: Sequencer?,
+        _ archive: Archive, at recoveryPoint: Sequencer?,
         scope: RestoreScope = .cluster(hasMetadata: false), listing: ListingFacts = ListingFacts()
     ) {
-        var present = archive.tables(at: moment).sorted { $0.id < $1.id }
+        var present = archive.tables(at: recoveryPoint).sorted { $0.id < $1.id }
         let unfinished = archive.unfinished(among: present)
         var problems: [(name: String, problem: String)] = []
         var keys = KeyRange.all
@@ -73,14 +73,15 @@ public struct RestoreAssessment: Sendable {
             if let problem = listing.catalogProblem, !hasMetadata || archive.catalogue.isEmpty {
                 problems.append(("catalog", problem))
             }
-            problems += archive.vanishedTables(besides: present, at: moment ?? .highest).map {
+            problems += archive.vanishedTables(besides: present, at: recoveryPoint ?? .highest).map
+            {
                 (
                     "recovered-\($0)",
                     "the backup has changes of table \($0), but neither its name nor its earlier records"
                 )
             }
         }
-        let assessor = TableAssessor(archive, listing, at: moment)
+        let assessor = TableAssessor(archive, listing, at: recoveryPoint)
         var tables = present.compactMap {
             assessor.assess($0, keys, isUnfinished: unfinished.contains($0.id))
         }
@@ -112,14 +113,14 @@ public struct RestoreAssessment: Sendable {
 private struct TableAssessor {
     private let coverage: Coverage
     private let evidence: BreakEvidence
-    private let moment: Sequencer?
+    private let recoveryPoint: Sequencer?
     /// When each table got its latest name.
     private let namedAt: [TableID: Sequencer]
 
-    init(_ archive: Archive, _ listing: ListingFacts, at moment: Sequencer?) {
+    init(_ archive: Archive, _ listing: ListingFacts, at recoveryPoint: Sequencer?) {
         coverage = Coverage(archive)
         evidence = BreakEvidence(coverage, listing)
-        self.moment = moment
+        self.recoveryPoint = recoveryPoint
         namedAt = Dictionary(archive.tables.map { ($0.table.id, $0.since) }, uniquingKeysWith: max)
     }
 
@@ -143,7 +144,7 @@ private struct TableAssessor {
             let end = evidence.resumption(after: result.gaps, later) ?? .highest
             result.missing = start...max(start, end)
             // A restore that skips gaps reads these too.
-            let wanted = later.filter { $0.first <= moment ?? .highest }
+            let wanted = later.filter { $0.first <= recoveryPoint ?? .highest }
             result.inputs.formUnion(wanted.map(\.name).filter(coverage.archive.isUsable))
         }
         return result
@@ -159,25 +160,26 @@ private struct TableAssessor {
     }
 
     private func chains(of table: Table, _ keys: KeyRange) -> TableAssessment? {
-        let stops = coverage.survey(table.id, keys, at: moment ?? .highest).gaps
+        let stops = coverage.survey(table.id, keys, at: recoveryPoint ?? .highest).gaps
         // A restore that was cancelled and repeated uses the ID of a dropped table.
         let since = namedAt[table.id] ?? .zero
         if stops.contains(where: { $0.isDrop && $0.known ?? .zero >= since }) { return nil }
         var result = TableAssessment(table: table)
         result.gaps = stops.compactMap { stop in
-            if let moment { return evidence.attributed(stop, until: moment) }
+            if let recoveryPoint { return evidence.attributed(stop, until: recoveryPoint) }
             return stop.isDrop ? stop : evidence.breakAt(stop)
         }
         do throws(CoverageGap) {
-            let plan = try coverage.plan(restoring: table, keys, at: moment)
-            result.recoveryPoint = plan.moments.lowerBound
+            let plan = try coverage.plan(restoring: table, keys, at: recoveryPoint)
+            result.recoveryPoint = plan.recoveryPoints.lowerBound
             result.inputs = plan.objects
         } catch {
             // No chain is broken, but those of a database have no point in common.
             if result.isComplete { result.gaps = [evidence.attributed(error)] }
         }
         result.latestRestorable =
-            stops.isEmpty ? moment : coverage.nearest(to: moment ?? .highest, table.id, keys).before
+            stops.isEmpty
+            ? recoveryPoint : coverage.nearest(to: recoveryPoint ?? .highest, table.id, keys).before
         if !result.isComplete, let latest = result.latestRestorable {
             result.inputs.formUnion(coverage.survey(table.id, keys, at: latest).plan?.objects ?? [])
         }
@@ -191,22 +193,22 @@ private struct TableAssessor {
         for range in ranges {
             let keys = StreamKey.range(table.id, range)
             func tooFew(after known: Sequencer?) -> CoverageGap {
-                let names = evidence.objectsAtFault(in: keys, at: moment ?? .highest)
+                let names = evidence.objectsAtFault(in: keys, at: recoveryPoint ?? .highest)
                 return CoverageGap(
                     table: table.id, range: range,
                     reason: names.isEmpty ? .tooFewReplicas : .unusable(names), known: known,
                     next: nil)
             }
-            guard let point = coverage.newest(of: table.id, range, until: moment) else {
+            guard let point = coverage.newest(of: table.id, range, until: recoveryPoint) else {
                 result.gaps.append(tooFew(after: nil))
                 continue
             }
             let copies = coverage.copies(of: table.id, range, at: point)
             for copy in copies.copies { result.inputs.formUnion(copy.plan.objects) }
             var breaks = evidence.breaks(in: keys, copies, at: point)
-            if point == moment {
+            if point == recoveryPoint {
                 breaks.removeAll { copies.hasEveryWrite || $0.known ?? .zero >= point }
-            } else if breaks.isEmpty, moment != nil || evidence.isSilent(since: point) {
+            } else if breaks.isEmpty, recoveryPoint != nil || evidence.isSilent(since: point) {
                 breaks = [tooFew(after: point)]
             }
             // Otherwise a write may have been on a broken replica alone.
@@ -216,7 +218,7 @@ private struct TableAssessor {
             result.gaps += breaks
         }
         guard points.count == ranges.count, var latest = points.min() else { return result }
-        if moment == nil || result.isComplete { result.recoveryPoint = latest }
+        if recoveryPoint == nil || result.isComplete { result.recoveryPoint = latest }
         for _ in 0..<Coverage.triesMax {
             let ends = ranges.compactMap { coverage.newest(of: table.id, $0, until: latest) }
             guard ends.count == ranges.count, let end = ends.min() else { break }
@@ -230,13 +232,15 @@ private struct TableAssessor {
 
 extension Archive {
     /// Tables known only by their changes: their name and their creation or pages are all missing.
-    fileprivate func vanishedTables(besides present: [Table], at moment: Sequencer) -> [TableID] {
+    fileprivate func vanishedTables(besides present: [Table], at recoveryPoint: Sequencer)
+        -> [TableID]
+    {
         func source(_ table: TableID, _ range: KeyRange) -> TableID {
             table.isStream ? StreamKey.table(of: range.start) : table
         }
         var changed: Set<TableID> = []
         for part in sets.lazy.flatMap(\.parts)
-        where part.name != ChangePart.gone && part.first <= moment {
+        where part.name != ChangePart.gone && part.first <= recoveryPoint {
             changed.insert(source(part.table, part.range))
         }
         for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {

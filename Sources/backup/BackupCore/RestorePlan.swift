@@ -12,7 +12,7 @@ public struct RestorePlan: Hashable, Sendable {
         /// Changes up to here are in the page, and are left out.
         public var floor: Sequencer
         /// The recovery point of this piece.
-        public var moment: Sequencer
+        public var recoveryPoint: Sequencer
         /// The group that owned the keys then, or last before a gap that is skipped; `.none` if that is unknown.
         public var owner: GroupID
 
@@ -20,7 +20,8 @@ public struct RestorePlan: Hashable, Sendable {
         func starting(at flush: Sequencer?) -> Piece {
             guard let flush else { return self }
             return Piece(
-                range: range, page: nil, floor: flush.previous, moment: moment, owner: owner)
+                range: range, page: nil, floor: flush.previous, recoveryPoint: recoveryPoint,
+                owner: owner)
         }
     }
 
@@ -57,9 +58,9 @@ public struct RestorePlan: Hashable, Sendable {
     }
 
     /// The earliest and latest recovery points of the pieces. They are equal if one was requested.
-    public var moments: ClosedRange<Sequencer> {
-        let moments = pieces.map(\.moment)
-        return (moments.min() ?? .zero)...(moments.max() ?? .zero)
+    public var recoveryPoints: ClosedRange<Sequencer> {
+        let recoveryPoints = pieces.map(\.recoveryPoint)
+        return (recoveryPoints.min() ?? .zero)...(recoveryPoints.max() ?? .zero)
     }
 }
 

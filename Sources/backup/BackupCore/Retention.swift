@@ -70,9 +70,12 @@ extension Coverage {
                 if !isOver, !gone.contains(table) {
                     keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
                 }
-                for moment in archive.kept.map(\.moment) where moment < horizon {
-                    let early = bases.filter { $0.start.floor <= moment }
-                    keep(interval.start, of: table, early, at: moment, until: moment, &ways, &needs)
+                for recoveryPoint in archive.kept.map(\.recoveryPoint) where recoveryPoint < horizon
+                {
+                    let early = bases.filter { $0.start.floor <= recoveryPoint }
+                    keep(
+                        interval.start, of: table, early, at: recoveryPoint, until: recoveryPoint,
+                        &ways, &needs)
                 }
                 needs.ways[table, default: []].append((interval, ways))
             }
@@ -117,7 +120,7 @@ extension Coverage {
     /// Keeps the bases after the recovery point, and earlier ones until two lead to it. `bases` is
     /// for the keys from `key` on, newest first.
     private func keep(
-        _ key: Bytes, of table: TableID, _ bases: [Base], at moment: Sequencer,
+        _ key: Bytes, of table: TableID, _ bases: [Base], at recoveryPoint: Sequencer,
         until end: Sequencer?,
         _ ways: inout [RetainedChain], _ needs: inout Needs
     ) {
@@ -128,8 +131,10 @@ extension Coverage {
             guard sound < Self.waysMin else { break }
             let way = logs.walk(
                 key, of: table, from: base.start, until: end ?? .highest, along: &trail)
-            if case .dropped(let drop) = way.obstacle, drop <= moment { break }
-            if base.isUsable, base.start.floor <= moment, way.known >= moment { sound += 1 }
+            if case .dropped(let drop) = way.obstacle, drop <= recoveryPoint { break }
+            if base.isUsable, base.start.floor <= recoveryPoint, way.known >= recoveryPoint {
+                sound += 1
+            }
             needs.sets.formUnion(way.sets)
             if let page = base.page { needs.pages.insert(page.name) }
             lowest = base.start.floor
@@ -149,8 +154,8 @@ extension Coverage {
         let lowest = min(floors.min() ?? .highest, horizon)
         let superseded = archive.superseded
         var needed: Set<String> = []
-        for (place, set) in archive.sets.enumerated()
-        where !superseded.contains(set.name) && (set.last > lowest || needs.sets.contains(place)) {
+        for (index, set) in archive.sets.enumerated()
+        where !superseded.contains(set.name) && (set.last > lowest || needs.sets.contains(index)) {
             // The set's description proves that nothing is missing between the retained parts.
             needed.insert(set.name)
             for part in set.parts where !needed.contains(part.name) {

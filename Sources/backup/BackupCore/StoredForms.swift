@@ -205,7 +205,7 @@ extension Archive {
             writer.write(entry.until)
         }
         writer.write(list: kept) { writer, kept in
-            writer.write(kept.moment)
+            writer.write(kept.recoveryPoint)
             writer.write(kept.note)
         }
     }
@@ -225,7 +225,8 @@ extension Archive {
                 until: try reader.readOptionalSequencer())
         }
         kept = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
-            PinnedRecoveryPoint(moment: try reader.readSequencer(), note: try reader.readString())
+            PinnedRecoveryPoint(
+                recoveryPoint: try reader.readSequencer(), note: try reader.readString())
         }
     }
 }

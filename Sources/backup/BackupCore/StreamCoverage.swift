@@ -49,25 +49,27 @@ public struct StoredCopies: Sendable {
     /// read does.
     public var hasEveryWrite: Bool {
         guard let ownership, isEnough else { return false }
-        let (placement, terms) = (ownership.placement, ownership.terms)
-        guard terms.isSloppy || terms.isWeak else { return true }
-        let takers = terms.isSloppy ? placement.members : placement.owners
+        let (placement, policy) = (ownership.placement, ownership.policy)
+        guard policy.isSloppy || policy.isWeak else { return true }
+        let takers = policy.isSloppy ? placement.members : placement.owners
         let there = copies.filter(\.isOfMoment).map(\.replica)
-        return takers.count { !there.contains($0) } < terms.among(placement.sets[0].count).writes
+        return takers.count { !there.contains($0) } < policy.among(placement.sets[0].count).writes
     }
 
     /// Marks streams as doubtful: they are still read, but not relied on.
     public mutating func distrust(_ isDoubtful: (TableID) -> Bool) {
-        for place in copies.indices where isDoubtful(copies[place].plan.table) {
-            copies[place].isOfMoment = false
+        for index in copies.indices where isDoubtful(copies[index].plan.table) {
+            copies[index].isOfMoment = false
         }
     }
 }
 
 extension Coverage {
     /// `range` must be all routed keys of one virtual range.
-    public func copies(of table: TableID, _ range: KeyRange, at moment: Sequencer) -> StoredCopies {
-        copies(StreamKey.range(table, range), at: moment)
+    public func copies(of table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer)
+        -> StoredCopies
+    {
+        copies(StreamKey.range(table, range), at: recoveryPoint)
     }
 
     /// The latest recovery point of a virtual range, not after `limit`; nil if there is none.
@@ -93,20 +95,21 @@ extension Coverage {
 
     // MARK: By keys of streams
 
-    private func copies(_ keys: KeyRange, at moment: Sequencer) -> StoredCopies {
+    private func copies(_ keys: KeyRange, at recoveryPoint: Sequencer) -> StoredCopies {
         var all: [StoredCopies.Copy] = []
         var ending: [ReplicaID] = []
         var newest: QuorumPlacement?
         // Start with the streams that may know the newest placement, then only its members count.
         let streams = ownerships.streams(of: keys.start).map { stream, known in
-            let epochs = known.lazy.filter { $0.since <= moment }.map(\.ownership.placement.epoch)
+            let epochs = known.lazy.filter { $0.since <= recoveryPoint }.map(
+                \.ownership.placement.epoch)
             return (stream: stream, known: known, epoch: epochs.max() ?? .none)
         }
         for (stream, known, epoch) in streams.sorted(by: { $0.epoch > $1.epoch }) {
             let replica = ReplicaID(stream: stream)
             if let newest, epoch < newest.epoch, !newest.members.contains(replica) { continue }
-            let (plan, gaps) = survey(stream, keys, at: moment)
-            var (found, time) = (plan, moment)
+            let (plan, gaps) = survey(stream, keys, at: recoveryPoint)
+            var (found, time) = (plan, recoveryPoint)
             if gaps.contains(where: \.isEnd) { ending.append(replica) }
             if found == nil, !gaps.contains(where: \.isDrop),
                 let last = gaps.compactMap(\.known).min()
@@ -117,7 +120,7 @@ extension Coverage {
             guard let found, let last = known.last(where: { $0.since <= time }) else { continue }
             all.append(
                 StoredCopies.Copy(
-                    plan: found, ownership: last.ownership, isOfMoment: time == moment))
+                    plan: found, ownership: last.ownership, isOfMoment: time == recoveryPoint))
             let placement = last.ownership.placement
             if placement.epoch > newest?.epoch ?? .none { newest = placement }
         }
@@ -125,15 +128,15 @@ extension Coverage {
     }
 
     private func newest(_ keys: KeyRange, before limit: Sequencer = .highest) -> Sequencer? {
-        var moment = limit
+        var recoveryPoint = limit
         for _ in 0..<Self.triesMax {
             // The next one at which another stream can be had.
             let ends = ownerships.streams(of: keys.start).compactMap {
-                survey($0.stream, keys, at: moment).gaps.compactMap(\.known).min()
+                survey($0.stream, keys, at: recoveryPoint).gaps.compactMap(\.known).min()
             }
-            guard let end = ends.filter({ $0 < moment }).max() else { break }
+            guard let end = ends.filter({ $0 < recoveryPoint }).max() else { break }
             if copies(keys, at: end).isEnough { return end }
-            moment = end
+            recoveryPoint = end
         }
         return nil
     }
@@ -142,18 +145,19 @@ extension Coverage {
     private func oldest(_ keys: KeyRange, leadingTo end: Sequencer) -> Sequencer? {
         var oldest: Sequencer?
         for _ in 0..<Self.triesMax {
-            let moment = oldest?.previous ?? end
-            let found = copies(keys, at: moment)
+            let recoveryPoint = oldest?.previous ?? end
+            let found = copies(keys, at: recoveryPoint)
             guard found.isEnough, let ownership = found.ownership else { break }
             var starts: [(replica: ReplicaID, since: Sequencer)] = []
             // Before this placement it may have taken other owners, or more.
-            var placed = moment
+            var placed = recoveryPoint
             for (stream, known) in ownerships.streams(of: keys.start) {
                 let replica = ReplicaID(stream: stream)
-                placed = min(placed, known.first { $0.ownership == ownership }?.since ?? moment)
+                placed = min(
+                    placed, known.first { $0.ownership == ownership }?.since ?? recoveryPoint)
                 guard found.filled.contains(replica),
                     let filled = known.first(where: { $0.ownership.isFilled(replica) }),
-                    let span = span(of: stream, in: keys, until: moment)
+                    let span = span(of: stream, in: keys, until: recoveryPoint)
                 else { continue }
                 starts.append((replica, max(filled.since, span.lowerBound)))
             }
@@ -183,17 +187,17 @@ extension Coverage {
     }
 
     /// Whether other streams cover all recovery points from the horizon on, so that an ended stream
-    /// is not needed from this key on. `answers` caches the costly result by virtual range.
+    /// is not needed from this key on. `responses` caches the costly result by virtual range.
     func isOutlived(
         _ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer,
-        _ answers: inout [KeyRange: Bool]
+        _ responses: inout [KeyRange: Bool]
     ) -> Bool {
         let table = StreamKey.table(of: key)
         let keys = StreamKey.range(
             table, partitioning.routedRange(ofVirtualRange: StreamKey.virtualRange(of: key)))
-        let answer = answers[keys] ?? (newest(keys) ?? .zero >= horizon)
-        answers[keys] = answer
-        return answer
+        let response = responses[keys] ?? (newest(keys) ?? .zero >= horizon)
+        responses[keys] = response
+        return response
     }
 }
 

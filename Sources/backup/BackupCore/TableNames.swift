@@ -12,23 +12,23 @@ extension Table {
 }
 
 extension Archive {
-    /// Records the tables that exist at `moment`, and ends the lifetime of dropped or renamed ones.
+    /// Records the tables that exist at `recoveryPoint`, and ends the lifetime of dropped or renamed ones.
     /// An entry has the latest transaction options that the table had under that name. Returns false if nothing changed.
-    public mutating func recordTables(_ present: [Table], at moment: Sequencer) -> Bool {
+    public mutating func recordTables(_ present: [Table], at recoveryPoint: Sequencer) -> Bool {
         // Tables that existed when the backup began count as having existed from the start.
-        let since = tables.isEmpty ? .zero : moment
+        let since = tables.isEmpty ? .zero : recoveryPoint
         var isNew = false
         var known: Set<TableID> = []
         let current = Dictionary(present.map { ($0.id, $0) }, uniquingKeysWith: { $1 })
-        for place in tables.indices where tables[place].until == nil {
-            let entry = tables[place].table
+        for index in tables.indices where tables[index].until == nil {
+            let entry = tables[index].table
             if let table = current[entry.id], table.name == entry.name {
                 known.insert(entry.id)
-                tables[place].table.colocation = table.colocation
-                tables[place].table.transactionScope = table.transactionScope
-                isNew = isNew || tables[place].table != entry
+                tables[index].table.colocation = table.colocation
+                tables[index].table.transactionScope = table.transactionScope
+                isNew = isNew || tables[index].table != entry
             } else {
-                tables[place].until = current[entry.id]?.swapTime ?? moment
+                tables[index].until = current[entry.id]?.swapTime ?? recoveryPoint
                 isNew = true
             }
         }
@@ -36,20 +36,20 @@ extension Archive {
             tables.append(TableEntry(table: table, since: table.swapTime ?? since))
             isNew = true
         }
-        noteCreations()
+        recordCreations()
         return isNew
     }
 
     /// Dates each table's first name back to its creation, since the name may be recorded later.
-    public mutating func noteCreations() {
+    public mutating func recordCreations() {
         var creations = creations
-        for place in tables.indices {
-            let entry = tables[place]
+        for index in tables.indices {
+            let entry = tables[index]
             // Later names of a table are not of its creation.
             guard let creation = creations.removeValue(forKey: entry.table.id),
                 creation < entry.since, entry.table.swapTime == nil
             else { continue }
-            tables[place].since = creation
+            tables[index].since = creation
             for other in tables.indices where tables[other].table.name == entry.table.name {
                 let former = tables[other]
                 if former.since < creation, creation < former.until ?? .highest {
@@ -84,12 +84,12 @@ extension Archive {
             creations.keys)
     }
 
-    /// Returns the tables that existed at `moment` or, for nil, are not known to be dropped. A
+    /// Returns the tables that existed at `recoveryPoint` or, for nil, are not known to be dropped. A
     /// table without a known name is called `recovered-ID`.
-    public func tables(at moment: Sequencer?) -> [Table] {
+    public func tables(at recoveryPoint: Sequencer?) -> [Table] {
         let named = tables.filter { entry in
-            guard let moment else { return entry.until == nil }
-            return entry.since <= moment && entry.until.map { moment < $0 } ?? true
+            guard let recoveryPoint else { return entry.until == nil }
+            return entry.since <= recoveryPoint && entry.until.map { recoveryPoint < $0 } ?? true
         }.map(\.table)
         let known = Set(tables.map(\.table.id))
         var unnamed: [TableID: Partitioning] = [:]
@@ -100,7 +100,7 @@ extension Archive {
         var dropped: Set<TableID> = []
         for event in sets.flatMap(\.runs).flatMap(\.events)
         where !known.contains(event.table) && !event.table.isStream
-            && event.sequencer <= moment ?? .highest
+            && event.sequencer <= recoveryPoint ?? .highest
         {
             switch event.kind {
             case .created(let partitioning): unnamed[event.table] = partitioning
@@ -113,26 +113,28 @@ extension Archive {
                 Table(
                     id: $0.key, name: "recovered-\($0.key)", partitioning: $0.value, engine: .lsm,
                     replicas: 3, state: .active)
-            } + unnamedInStreams(besides: known, at: moment ?? .highest)
+            } + unnamedInStreams(besides: known, at: recoveryPoint ?? .highest)
     }
 
     /// Returns the unnamed quorum tables in which some replica has not dropped its shards.
-    private func unnamedInStreams(besides known: Set<TableID>, at moment: Sequencer) -> [Table] {
+    private func unnamedInStreams(besides known: Set<TableID>, at recoveryPoint: Sequencer)
+        -> [Table]
+    {
         /// By table and stream.
         var partitionings: [[TableID]: Partitioning] = [:]
         var terms: [TableID: QuorumPolicy] = [:]
         var dropped: Set<[TableID]> = []
-        for page in pages where page.header.table.isStream && page.header.floor <= moment {
+        for page in pages where page.header.table.isStream && page.header.floor <= recoveryPoint {
             let table = StreamKey.table(of: page.header.range.start)
             partitionings[[table, page.header.table]] = page.header.partitioning
-            terms[table] = page.header.ownership?.terms
+            terms[table] = page.header.ownership?.policy
         }
         for event in sets.lazy.flatMap(\.runs).flatMap(\.events)
-        where event.table.isStream && event.sequencer <= moment {
+        where event.table.isStream && event.sequencer <= recoveryPoint {
             let table = StreamKey.table(of: event.range.start)
             switch event.kind {
             case .created(let partitioning): partitionings[[table, event.table]] = partitioning
-            case .placed(let ownership): terms[table] = ownership.terms
+            case .placed(let ownership): terms[table] = ownership.policy
             case .dropped: dropped.insert([table, event.table])
             default: break
             }
@@ -140,10 +142,10 @@ extension Archive {
         var tables: [TableID: Table] = [:]
         for (pair, partitioning) in partitionings where !dropped.contains(pair) {
             let id = pair[0]
-            guard !known.contains(id), let terms = terms[id] else { continue }
+            guard !known.contains(id), let policy = terms[id] else { continue }
             tables[id] = Table(
                 id: id, name: "recovered-\(id)", partitioning: partitioning, engine: .lsm,
-                replicas: UInt8(terms.copies), state: .active, quorum: terms)
+                replicas: UInt8(policy.copies), state: .active, quorum: policy)
         }
         return tables.values.sorted { $0.id < $1.id }
     }

@@ -72,7 +72,7 @@ struct ChangeMerge {
             guard let next = try cursor.next() else { continue }
             heap.append(Source(cursor: cursor, next: next))
         }
-        for place in stride(from: heap.count / 2 - 1, through: 0, by: -1) { sink(place) }
+        for index in stride(from: heap.count / 2 - 1, through: 0, by: -1) { sink(index) }
     }
 
     /// Returns the next change by table, key and sequencer. Duplicates are returned only once.
@@ -93,15 +93,15 @@ struct ChangeMerge {
     }
 
     private mutating func sink(_ start: Int) {
-        var place = start
+        var index = start
         while true {
-            var lowest = place
-            for child in [2 * place + 1, 2 * place + 2] where child < heap.count {
+            var lowest = index
+            for child in [2 * index + 1, 2 * index + 2] where child < heap.count {
                 if heap[child].next.precedes(heap[lowest].next) { lowest = child }
             }
-            guard lowest != place else { return }
-            heap.swapAt(place, lowest)
-            place = lowest
+            guard lowest != index else { return }
+            heap.swapAt(index, lowest)
+            index = lowest
         }
     }
 }

@@ -41,7 +41,7 @@ public struct CopiesReader {
         _ archive: DataArchive, _ stored: StoredCopies, of table: TableID, from start: Bytes
     ) {
         self.init(
-            archive, stored.copies.map(\.plan), stored.ownership?.terms.conflicts ?? .last,
+            archive, stored.copies.map(\.plan), stored.ownership?.policy.conflicts ?? .last,
             of: table, from: start)
     }
 
@@ -87,7 +87,7 @@ public struct CopiesReader {
         var records: [RecordChange] = []
         var bytes = 0
         while bytes < bytesMax {
-            for place in copies.indices { try copies[place].fill() }
+            for index in copies.indices { try copies[index].fill() }
             let keys = copies.compactMap { $0.rows.first?.key }
             guard let key = keys.min(by: { compareBytes($0, $1) < 0 }) else { break }
             guard let routedKey = StreamKey.routedKey(key) else {
@@ -95,8 +95,8 @@ public struct CopiesReader {
                 continue
             }
             var held: [(record: Bytes?, floor: Sequencer)] = []
-            for place in copies.indices {
-                held.append((copies[place].take(key), copies[place].floor))
+            for index in copies.indices {
+                held.append((copies[index].take(key), copies[index].floor))
             }
             guard
                 let record = try RecordChange(
@@ -109,9 +109,9 @@ public struct CopiesReader {
     }
 
     private mutating func takeFloors(_ key: Bytes) throws(DatabaseError) {
-        for place in copies.indices {
-            guard let bytes = copies[place].take(key) else { continue }
-            copies[place].floor = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+        for index in copies.indices {
+            guard let bytes = copies[index].take(key) else { continue }
+            copies[index].floor = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
                 try reader.readSequencer()
             }
         }

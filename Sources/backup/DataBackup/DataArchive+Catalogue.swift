@@ -46,7 +46,7 @@ extension DataArchive {
             [.changes, .page, .fold].contains(ObjectID($0)?.kind) || described.contains($0)
         }
         archive.unusable.formUnion(archive.archived)
-        archive.noteCreations()
+        archive.recordCreations()
         return archive
     }
 
@@ -85,7 +85,7 @@ extension DataArchive {
         let id = newID(.catalogue, after: former.last?.time ?? 0)
         var description = ByteWriter()
         archive.encode(into: &description)
-        var writer = ObjectWriter(id, seal, version: ObjectVersion(archive))
+        var writer = ObjectWriter(id, encryption, version: ObjectVersion(archive))
         try storeSurely(id.name, try writer.finish(description.take()))
         memory.withLock { $0.catalogue = id.name }
         for old in former.dropLast(Self.cataloguesMax - 1) {
@@ -96,12 +96,12 @@ extension DataArchive {
 
     /// The objects of one kind or of all kinds, in order of time.
     func listing(_ kind: ObjectID.Kind? = nil) throws(DatabaseError) -> [ObjectID] {
-        let prefix = ObjectID.prefix(of: seal.cluster) + (kind.map { "\($0.letter)-" } ?? "")
+        let prefix = ObjectID.prefix(of: encryption.cluster) + (kind.map { "\($0.letter)-" } ?? "")
         return Self.byTime(try store.list(prefix: prefix))
     }
 
     private func inventory() throws(DatabaseError) -> ([ObjectID], archived: Set<String>) {
-        let found = try store.inventory(prefix: ObjectID.prefix(of: seal.cluster))
+        let found = try store.inventory(prefix: ObjectID.prefix(of: encryption.cluster))
         return (Self.byTime(found.names), found.archived)
     }
 

@@ -50,7 +50,7 @@ extension DataArchive {
         let id = newID(.fold)
         let set = ChangeSet(name: id.name, folding: sets, parts: parts)
         var last = ObjectWriter(
-            id, seal, version: ObjectVersion(set.runs))
+            id, encryption, version: ObjectVersion(set.runs))
         try storeSurely(id.name, try last.finish(Self.description(of: set)))
         return set
     }
@@ -80,7 +80,8 @@ extension DataArchive {
             }
             table = change.table
             if writer == nil {
-                writer = ObjectWriter(newID(.part), seal, version: ObjectVersion(rowsOf: table))
+                writer = ObjectWriter(
+                    newID(.part), encryption, version: ObjectVersion(rowsOf: table))
             }
             try writer?.add(change)
         }

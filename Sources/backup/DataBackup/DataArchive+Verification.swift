@@ -26,13 +26,13 @@ extension DataArchive {
     /// `select` may add tables that are known from elsewhere. `goOn` is told the progress in objects,
     /// and cancels by throwing.
     public func assess(
-        at moment: Sequencer?,
+        at recoveryPoint: Sequencer?,
         select: (inout Archive) -> RestoreScope = { _ in .cluster(hasMetadata: false) },
         _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> RestoreAssessment {
         var checks = ObjectChecks(self)
         try checks.read(knownDamage.sorted(), goOn)
-        return try assess(at: moment, &checks, select, goOn)
+        return try assess(at: recoveryPoint, &checks, select, goOn)
     }
 
     /// Like `assess` for the newest state, but reads all objects.
@@ -41,7 +41,7 @@ extension DataArchive {
         _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> DataVerification {
         var checks = ObjectChecks(self)
-        try checks.read(try store.list(prefix: ObjectID.prefix(of: seal.cluster)), goOn)
+        try checks.read(try store.list(prefix: ObjectID.prefix(of: encryption.cluster)), goOn)
         let assessment = try assess(at: nil, &checks, select, goOn)
         var problems = checks.problems
         for name in assessment.archive.unusable.intersection(assessment.archive.names)
@@ -65,7 +65,7 @@ extension DataArchive {
                 return .cluster(hasMetadata: metadata != nil)
             }, goOn)
         let assessment = result.assessment
-        let keyspace = assessment.tables.first { $0.table.name == Table.ofNames }.flatMap {
+        let keyspace = assessment.tables.first { $0.table.name == Table.keyspace }.flatMap {
             try? Coverage(assessment.archive).plan(restoring: $0.table, at: nil)
         }
         let names = try NameCheck(assessment, keyspace: keyspace, in: self, now: now) {}
@@ -81,7 +81,7 @@ extension DataArchive {
     }
 
     private func assess(
-        at moment: Sequencer?, _ checks: inout ObjectChecks,
+        at recoveryPoint: Sequencer?, _ checks: inout ObjectChecks,
         _ select: (inout Archive) -> RestoreScope,
         _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> RestoreAssessment {
@@ -98,7 +98,7 @@ extension DataArchive {
                 known.unusable.formUnion(checks.unusable.intersection(names))
                 known.unusable.formUnion(checks.problems.keys)
                 assessment = RestoreAssessment(
-                    known, at: moment, scope: scope, listing: ListingFacts(known))
+                    known, at: recoveryPoint, scope: scope, listing: ListingFacts(known))
                 try checks.read(assessment.inputs, goOn)
             } while checks.unusable.count > failures
             if assessment.isComplete || listings == Self.listingsMax { return assessment }

@@ -17,11 +17,11 @@ public final class DataBackupDestination: Sendable {
 
     /// Takes the values of the settings. A nil `keyFile` disables encryption.
     public init(
-        _ place: String, credentials: String?, keyFile: String?,
+        _ location: String, credentials: String?, keyFile: String?,
         clock: @escaping @Sendable () -> UInt64
     ) throws(DatabaseError) {
         self.clock = clock
-        store = try ObjectStoreLocation.open(place, credentials: credentials, creates: true)
+        store = try ObjectStoreLocation.open(location, credentials: credentials, creates: true)
         keys = try ArchiveKeys(file: keyFile)
     }
 
@@ -65,7 +65,7 @@ public final class DataArchive: Sendable {
     }
 
     public let store: any ObjectStore
-    let seal: ObjectEncryption
+    let encryption: ObjectEncryption
     /// Milliseconds since 1970, for names of objects.
     let clock: @Sendable () -> UInt64
     let memory = Mutex(Memory())
@@ -78,7 +78,7 @@ public final class DataArchive: Sendable {
     ) {
         self.store = store
         self.clock = clock
-        seal = ObjectEncryption(cluster: cluster, keys: keys)
+        encryption = ObjectEncryption(cluster: cluster, keys: keys)
     }
 
     /// Forgets which objects were damaged, so that they are tried again.
@@ -91,7 +91,7 @@ public final class DataArchive: Sendable {
         _ runs: [(run: GroupRun, changes: ChangeList)]
     ) throws(DatabaseError) -> (name: String, bytes: Bytes, set: ChangeSet) {
         var writer = ObjectWriter(
-            newID(.changes), seal, version: ObjectVersion(runs.map(\.run)),
+            newID(.changes), encryption, version: ObjectVersion(runs.map(\.run)),
             level: Zstd.levelFast)
         var all = ChangeList()
         for (_, changes) in runs { all.append(contentsOf: changes) }
@@ -102,7 +102,7 @@ public final class DataArchive: Sendable {
     }
 
     func newID(_ kind: ObjectID.Kind, after time: UInt64 = 0) -> ObjectID {
-        ObjectID(kind, of: seal.cluster, at: max(clock(), time + 1))
+        ObjectID(kind, of: encryption.cluster, at: max(clock(), time + 1))
     }
 
     static func description(of set: ChangeSet) -> Bytes {
@@ -131,11 +131,11 @@ public final class DataArchive: Sendable {
             try store.get(name, part)
         }
         do throws(DatabaseError) {
-            return try StoredObject(name, seal, from: source)
+            return try StoredObject(name, encryption, from: source)
         } catch {
             // It may have been damaged only in transit.
             guard error.fault == .damaged else { throw error }
-            return try StoredObject(name, seal, from: source)
+            return try StoredObject(name, encryption, from: source)
         }
     }
 

@@ -40,12 +40,12 @@ public struct NameCheck {
             try goOn()
             try reader.read(4 << 20) { change in
                 hasMore = true
-                note(change, now: Timestamp(milliseconds: now))
+                record(change, now: Timestamp(milliseconds: now))
             }
         }
     }
 
-    private mutating func note(_ change: ChangeList.Change, now: Timestamp) {
+    private mutating func record(_ change: ChangeList.Change, now: Timestamp) {
         guard let body = change.record, let flags = body.first,
             let value = try? StoredValue(
                 flags: flags, UnsafeRawBufferPointer(rebasing: body.dropFirst()))

@@ -66,7 +66,7 @@ struct ObjectChecks {
     {
         func attempt() throws(DatabaseError) -> UInt64 {
             let bytes = try archive.store.get(name)
-            let object = try StoredObject(name, archive.seal) { (part) in
+            let object = try StoredObject(name, archive.encryption) { (part) in
                 Bytes(bytes[part.range(in: bytes.count)])
             }
             guard object.bytes == UInt64(bytes.count), object.beginsRight(bytes) else {

@@ -25,15 +25,15 @@ struct ObjectWriter {
 
     /// `level` is the compression level.
     init(
-        _ id: ObjectID, _ seal: ObjectEncryption, version: ObjectVersion,
+        _ id: ObjectID, _ encryption: ObjectEncryption, version: ObjectVersion,
         level: Int32 = Zstd.levelDefault
     ) {
         self.id = id
         self.level = level
         trailer = Trailer(
-            id: id, version: version, key: seal.keys.newest,
+            id: id, version: version, key: encryption.keys.newest,
             salt: SecureRandom.bytes(Trailer.saltByteCount))
-        guard let cipher = BlockCipher(trailer, seal.keys) else {
+        guard let cipher = BlockCipher(trailer, encryption.keys) else {
             preconditionFailure("internal error: the newest backup encryption key is missing")
         }
         self.cipher = cipher
@@ -108,12 +108,12 @@ struct ObjectWriter {
     private mutating func endBlock() throws(DatabaseError) {
         guard blockRows > 0 else { return }
         defer { block.removeAll() }
-        let place = blocks.count - 1
-        let stored = try cipher.seal(block.bytes, number: UInt32(place), level: level)
-        blocks[place].bytes = UInt32(stored.count)
-        blocks[place].plainBytes = UInt32(block.count)
-        blocks[place].checksum = crc32c(stored)
-        blocks[place].rows = blockRows
+        let index = blocks.count - 1
+        let stored = try cipher.seal(block.bytes, number: UInt32(index), level: level)
+        blocks[index].bytes = UInt32(stored.count)
+        blocks[index].plainBytes = UInt32(block.count)
+        blocks[index].checksum = crc32c(stored)
+        blocks[index].rows = blockRows
         parts[parts.count - 1].bytes += UInt64(stored.count)
         output.writeRaw(stored)
         blockRows = 0

@@ -17,7 +17,7 @@ public struct PageWriter {
     public init(_ header: PageHeader, for archive: DataArchive, now: UInt64) {
         self.header = header
         object = ObjectWriter(
-            ObjectID(.page, of: archive.seal.cluster, at: now), archive.seal,
+            ObjectID(.page, of: archive.encryption.cluster, at: now), archive.encryption,
             version: ObjectVersion(header), level: Zstd.levelFast)
     }
 

@@ -43,7 +43,7 @@ final class PartOpener {
         }
         try pool.forEach(names) { (name) throws(DatabaseError) -> StoredObject in
             do throws(DatabaseError) {
-                return try StoredObject(name, archive.seal, tailBytes: Self.fetchBytes) {
+                return try StoredObject(name, archive.encryption, tailBytes: Self.fetchBytes) {
                     (part) throws(DatabaseError) in try archive.store.get(name, part)
                 }
             } catch {

@@ -11,7 +11,7 @@ struct RowCursor {
     private let range: KeyRange
     /// The approximate number of bytes fetched by one call to the store.
     private let fetchBytes: Int
-    private var places: Range<Int>
+    private var indexes: Range<Int>
     private var table: TableID
     private var rows: Bytes = []
     private var offset = 0
@@ -20,7 +20,7 @@ struct RowCursor {
         self.object = object
         self.fetchBytes = fetchBytes
         range = .all
-        places = object.blocks.indices
+        indexes = object.blocks.indices
         table = .none
     }
 
@@ -28,7 +28,7 @@ struct RowCursor {
         self.object = object
         self.fetchBytes = fetchBytes
         self.range = range
-        places = object.blocks(of: table, in: range)
+        indexes = object.blocks(of: table, in: range)
         self.table = table
     }
 
@@ -46,7 +46,7 @@ struct RowCursor {
     mutating func read(while body: (ChangeList.Change) -> Bool) throws(DatabaseError) -> Bool {
         while true {
             if offset == rows.count {
-                guard !places.isEmpty else { return false }
+                guard !indexes.isEmpty else { return false }
                 try fetch()
             }
             do throws(DatabaseError) {
@@ -59,19 +59,19 @@ struct RowCursor {
 
     /// Fetches as many blocks of one table as one call allows.
     private mutating func fetch() throws(DatabaseError) {
-        let first = places.lowerBound
+        let first = indexes.lowerBound
         table = object.blocks[first].table
         var end = first + 1
         // As they are in memory: some records are a tenth of it in the store.
         var bytes = Int(object.blocks[first].plainBytes)
-        while end < places.upperBound, object.blocks[end].table == table {
+        while end < indexes.upperBound, object.blocks[end].table == table {
             bytes += Int(object.blocks[end].plainBytes)
             guard bytes <= fetchBytes else { break }
             end += 1
         }
         rows = try object.rows(of: first..<end)
         offset = 0
-        places = end..<places.upperBound
+        indexes = end..<indexes.upperBound
     }
 
     private mutating func readFetched(while body: (ChangeList.Change) -> Bool) throws(DatabaseError)

@@ -24,7 +24,7 @@ struct StoredObject: Sendable {
     static let tailBytes = 64 << 10
 
     init(
-        _ name: String, _ seal: ObjectEncryption, tailBytes: Int = StoredObject.tailBytes,
+        _ name: String, _ encryption: ObjectEncryption, tailBytes: Int = StoredObject.tailBytes,
         from source: @escaping Source
     )
         throws(DatabaseError)
@@ -32,7 +32,7 @@ struct StoredObject: Sendable {
         self.source = source
         tail = try source(.last(tailBytes))
         let trailer = try Trailer(tail, named: name)
-        guard let cipher = BlockCipher(trailer, seal.keys) else {
+        guard let cipher = BlockCipher(trailer, encryption.keys) else {
             throw DatabaseError(
                 .refused,
                 "the object \(name) of the data backup is encrypted with a key that is not among those given"
@@ -105,36 +105,36 @@ struct StoredObject: Sendable {
     }
 
     /// Returns the concatenated rows of some blocks, with one call to the store.
-    func rows(of places: Range<Int>) throws(DatabaseError) -> Bytes {
-        guard let first = places.first, let last = places.last else { return [] }
+    func rows(of indexes: Range<Int>) throws(DatabaseError) -> Bytes {
+        guard let first = indexes.first, let last = indexes.last else { return [] }
         let range = blocks[first].range.lowerBound..<blocks[last].range.upperBound
         let start = range.lowerBound - (Int(bytes) - tail.count)
         do throws(DatabaseError) {
-            if start >= 0 { return try rows(of: places, in: tail[start..<start + range.count]) }
-            return try rows(of: places, in: try source(.bytes(range))[...])
+            if start >= 0 { return try rows(of: indexes, in: tail[start..<start + range.count]) }
+            return try rows(of: indexes, in: try source(.bytes(range))[...])
         } catch {
             // They may have been damaged only in transit.
             guard error.fault == .damaged else { throw error }
-            return try rows(of: places, in: try source(.bytes(range))[...])
+            return try rows(of: indexes, in: try source(.bytes(range))[...])
         }
     }
 
     private func rows(
-        of places: Range<Int>, in stored: ArraySlice<UInt8>
+        of indexes: Range<Int>, in stored: ArraySlice<UInt8>
     ) throws(DatabaseError) -> Bytes {
         var rows: Bytes = []
         var rest = stored
-        for place in places {
-            let block = blocks[place]
+        for index in indexes {
+            let block = blocks[index]
             let piece = Bytes(rest.prefix(Int(block.bytes)))
             rest = rest.dropFirst(piece.count)
             guard piece.count == Int(block.bytes), crc32c(piece) == block.checksum,
                 let plain = cipher.open(
-                    piece, number: UInt32(place), plainBytes: Int(block.plainBytes))
-            else { throw Self.damaged(id.name, "block \(place) does not match its checksum") }
-            if places.count == 1 { return plain }
+                    piece, number: UInt32(index), plainBytes: Int(block.plainBytes))
+            else { throw Self.damaged(id.name, "block \(index) does not match its checksum") }
+            if indexes.count == 1 { return plain }
             if rows.isEmpty {
-                rows.reserveCapacity(blocks[places].reduce(0) { $0 + Int($1.plainBytes) })
+                rows.reserveCapacity(blocks[indexes].reduce(0) { $0 + Int($1.plainBytes) })
             }
             rows += plain
         }

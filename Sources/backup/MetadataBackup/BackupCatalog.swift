@@ -48,12 +48,12 @@ public struct BackupCatalog: Hashable, Sendable {
             }
         }
         var spans: [ClosedRange<Revision>] = []
-        var place = 0
+        var index = 0
         for snapshot in snapshots {
-            while place < covered.count, covered[place].upperBound <= snapshot.to { place += 1 }
+            while index < covered.count, covered[index].upperBound <= snapshot.to { index += 1 }
             var end = snapshot.to
-            if place < covered.count, covered[place].lowerBound <= snapshot.to.next() {
-                end = covered[place].upperBound
+            if index < covered.count, covered[index].lowerBound <= snapshot.to.next() {
+                end = covered[index].upperBound
             }
             if let last = spans.last, last.upperBound >= snapshot.to {
                 spans[spans.count - 1] = last.lowerBound...max(end, last.upperBound)

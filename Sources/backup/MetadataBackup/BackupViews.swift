@@ -15,20 +15,20 @@ extension BackupListView {
     public init(_ catalog: BackupCatalog, destination: String) {
         let logs = catalog.logs
         let starts = catalog.snapshots
-        var place = 0
+        var position = 0
         let snapshots = starts.enumerated().map { index, snapshot in
             let next = index + 1 < starts.count ? starts[index + 1].to : nil
-            while place < logs.count, logs[place].to <= snapshot.to { place += 1 }
+            while position < logs.count, logs[position].to <= snapshot.to { position += 1 }
             var view = BackupSnapshotView(
                 name: snapshot.text, revision: snapshot.to.rawValue, at: snapshot.at, logs: 0,
                 through: snapshot.to.rawValue, throughAt: snapshot.at)
-            while place < logs.count, next.map({ logs[place].to <= $0 }) ?? true {
+            while position < logs.count, next.map({ logs[position].to <= $0 }) ?? true {
                 view.logs += 1
-                if logs[place].from.rawValue <= view.through + 1 {
-                    view.through = max(view.through, logs[place].to.rawValue)
-                    view.throughAt = max(view.throughAt, logs[place].at)
+                if logs[position].from.rawValue <= view.through + 1 {
+                    view.through = max(view.through, logs[position].to.rawValue)
+                    view.throughAt = max(view.throughAt, logs[position].at)
                 }
-                place += 1
+                position += 1
             }
             return view
         }
@@ -94,10 +94,10 @@ public enum BackupPoint: Hashable, Sendable {
 extension BackupArchive {
     /// `now`: the wall clock in milliseconds since 1970.
     public func state(
-        at moment: BackupPoint, now: UInt64 = .max,
+        at recoveryPoint: BackupPoint, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> BackupState {
-        switch moment {
+        switch recoveryPoint {
         case .revision(let revision): return try state(at: revision, progress: progress)
         case .time(let time): return try state(asOf: time, now: now, progress: progress)
         case .newest:

@@ -11,20 +11,20 @@ extension RestoreInquiry {
 
     func planCopies(_ source: Table, _ coverage: Coverage) throws(DatabaseError) -> RestoreRequest {
         // Each owner orders writes on its own, so no record's sequencer is a common recovery point.
-        if let moment, moment != Sequencer(endOf: moment.time) {
+        if let recoveryPoint, recoveryPoint != Sequencer(endOf: recoveryPoint.time) {
             throw DatabaseError(
                 .invalidRequest,
                 "table \(table) is a quorum table: --at must be a time, not the sequencer of a record"
             )
         }
-        var moments: [Sequencer] = []
+        var recoveryPoints: [Sequencer] = []
         var hasEveryWrite = true
         var plans: [RestorePlan] = []
         // Both for look-up only. Several virtual ranges lie in one object.
         var bytes: [String: UInt64] = [:]
         var ahead: [TableID: Bool] = [:]
         for range in source.partitioning.virtualRanges {
-            guard let time = moment ?? coverage.newest(of: source.id, range) else {
+            guard let time = recoveryPoint ?? coverage.newest(of: source.id, range) else {
                 throw tooFew(source, coverage, mayCome: false)
             }
             var found = coverage.copies(of: source.id, range, at: time)
@@ -45,7 +45,7 @@ extension RestoreInquiry {
                 }
                 hasEveryWrite = false
             }
-            moments.append(time)
+            recoveryPoints.append(time)
             plans += found.copies.map(\.plan)
             for plan in found.copies.map(\.plan) {
                 for page in plan.pieces.compactMap(\.page) { bytes[page.name] = page.bytes }
@@ -54,8 +54,9 @@ extension RestoreInquiry {
         }
         var request = RestoreRequest(
             records: ArchivedRecords(
-                cluster: cluster, table: source.id, moment: moments.max() ?? .zero, keys: keys),
-            source: source, name: name, moments: moment == nil ? moments : [],
+                cluster: cluster, table: source.id, recoveryPoint: recoveryPoints.max() ?? .zero,
+                keys: keys),
+            source: source, name: name, recoveryPoints: recoveryPoint == nil ? recoveryPoints : [],
             bytes: bytes.values.reduce(0, +))
         request.hasEveryWrite = hasEveryWrite
         request.uncompressedBytes = estimateSize?(plans)
@@ -64,8 +65,8 @@ extension RestoreInquiry {
 
     /// Whether the replica's sequencers are ahead of the clock, so that a time says little of it.
     private func isAhead(_ stream: TableID, _ coverage: Coverage) -> Bool {
-        guard let moment, let clock else { return false }
-        return coverage.archive.ahead(of: clock, stream, .all, at: moment) != nil
+        guard let recoveryPoint, let clock else { return false }
+        return coverage.archive.ahead(of: clock, stream, .all, at: recoveryPoint) != nil
     }
 
     private var aheadOfClock: DatabaseError {
@@ -78,7 +79,7 @@ extension RestoreInquiry {
 
     private func tooFew(_ source: Table, _ coverage: Coverage, mayCome: Bool) -> DatabaseError {
         let span = coverage.span(of: source)
-        let isOld = span.map { moment ?? .highest < $0.lowerBound } ?? false
+        let isOld = span.map { recoveryPoint ?? .highest < $0.lowerBound } ?? false
         return DatabaseError(
             mayCome && !isOld ? .unavailable : .refused,
             "table \(table) cannot be restored\(time): for some keys the backup has fewer replicas than the read quorum"

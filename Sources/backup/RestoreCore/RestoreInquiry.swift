@@ -12,8 +12,8 @@ public struct RestoreInquiry: Sendable {
 
     public var table: String
     /// The recovery point. Nil selects the newest one that each group has stored.
-    public var moment: Sequencer?
-    /// Replaces `moment` with the points just before a flush or drop.
+    public var recoveryPoint: Sequencer?
+    /// Replaces `recoveryPoint` with the points just before a flush or drop.
     public var deletion: DeletionQuery?
     var name: String
     /// The range of user keys to restore.
@@ -28,12 +28,13 @@ public struct RestoreInquiry: Sendable {
     public var estimateSize: SizeEstimator?
 
     public init(
-        table: String, moment: Sequencer? = nil, deletion: DeletionQuery? = nil, name: String,
+        table: String, recoveryPoint: Sequencer? = nil, deletion: DeletionQuery? = nil,
+        name: String,
         keys: KeyRange = .all, cluster: UInt64, groups: Int, clock: UInt64? = nil
     ) {
         self.deletion = deletion
         self.table = table
-        self.moment = moment
+        self.recoveryPoint = recoveryPoint
         self.name = name
         self.keys = keys
         self.cluster = cluster
@@ -51,13 +52,13 @@ public struct RestoreInquiry: Sendable {
             let coverage = Coverage(archive)
             let found = try coverage.deletion(of: table, deletion)
             var inquiry = self
-            inquiry.moment = found.sequencer.previous
+            inquiry.recoveryPoint = found.sequencer.previous
             var request = try inquiry.plan(found.table, coverage, at: found.precedingPoints)
             request.setMembers = Self.members(
-                with: found.table, in: archive.tables(at: inquiry.moment))
+                with: found.table, in: archive.tables(at: inquiry.recoveryPoint))
             return request
         }
-        let present = archive.tables(at: moment)
+        let present = archive.tables(at: recoveryPoint)
         guard let source = present.first(where: { $0.name == table }) else {
             let named = Set(archive.tables.map(\.table.id))
             throw noTable(
@@ -65,9 +66,10 @@ public struct RestoreInquiry: Sendable {
         }
         var request = try plan(source, Coverage(archive))
         request.setMembers = Self.members(with: source, in: present)
-        if let moment, let clock, source.quorum == nil,
+        if let recoveryPoint, let clock, source.quorum == nil,
             let ahead = archive.ahead(
-                of: clock, source.id, source.partitioning == .range ? keys : .all, at: moment)
+                of: clock, source.id, source.partitioning == .range ? keys : .all, at: recoveryPoint
+            )
         {
             throw DatabaseError(
                 .refused,
@@ -94,20 +96,22 @@ public struct RestoreInquiry: Sendable {
                 if let points {
                     try coverage.plan(source.id, range, at: points)
                 } else {
-                    try coverage.plan(restoring: source, range, at: moment)
+                    try coverage.plan(restoring: source, range, at: recoveryPoint)
                 }
         } catch {
-            let nearest = moment.map { coverage.nearest(to: $0, source.id, range) } ?? (nil, nil)
+            let nearest =
+                recoveryPoint.map { coverage.nearest(to: $0, source.id, range) } ?? (nil, nil)
             throw refusal(error, nearest, source)
         }
         let cuts = cuts(of: plan)
         let ranges = plan.partitioning.shardRanges(cuts: cuts)
-        let isUniform = moment != nil && plan.moments.lowerBound == plan.moments.upperBound
-        let moments = isUniform ? [] : moments(of: plan, ranges)
-        for (range, moment) in zip(ranges, moments)
-        where plan.pieces(in: range).contains(where: { $0.moment != moment }) {
+        let isUniform =
+            recoveryPoint != nil && plan.recoveryPoints.lowerBound == plan.recoveryPoints.upperBound
+        let recoveryPoints = isUniform ? [] : moments(of: plan, ranges)
+        for (range, recoveryPoint) in zip(ranges, recoveryPoints)
+        where plan.pieces(in: range).contains(where: { $0.recoveryPoint != recoveryPoint }) {
             do throws(CoverageGap) {
-                _ = try coverage.plan(source.id, range, at: moment)
+                _ = try coverage.plan(source.id, range, at: recoveryPoint)
             } catch {
                 throw refusal(error, (nil, nil), source)
             }
@@ -115,8 +119,9 @@ public struct RestoreInquiry: Sendable {
         var request = RestoreRequest(
             records: ArchivedRecords(
                 cluster: cluster, table: source.id,
-                moment: plan.moments.upperBound, keys: keys), source: source, name: name,
-            cuts: cuts, moments: moments, bytes: plan.bytes)
+                recoveryPoint: plan.recoveryPoints.upperBound, keys: keys), source: source,
+            name: name,
+            cuts: cuts, recoveryPoints: recoveryPoints, bytes: plan.bytes)
         request.uncompressedBytes = estimateSize?([plan])
         request.wasSpread = Set(plan.pieces.map(\.owner)).subtracting([.none]).count > 1
         return request
@@ -153,17 +158,19 @@ public struct RestoreInquiry: Sendable {
         /// The range of recovery points in the current shard.
         var (lowest, highest) = (Sequencer.highest, Sequencer.zero)
         for piece in plan.pieces {
-            (lowest, highest) = (min(lowest, piece.moment), max(highest, piece.moment))
+            (lowest, highest) = (
+                min(lowest, piece.recoveryPoint), max(highest, piece.recoveryPoint)
+            )
             let isOther =
                 spread == 0 ? lowest != highest : highest.time - lowest.time > spread
             // Transactions and collections of `_keys` must stay whole, so it is cut only where it was split.
-            let mayCut = name != Table.ofNames || piece.owner != last?.owner
+            let mayCut = name != Table.keyspace || piece.owner != last?.owner
             if gathered >= target || isOther, mayCut, keys.contains(piece.range.start),
                 cuts.last != piece.range.start
             {
                 cuts.append(piece.range.start)
                 gathered = 0
-                (lowest, highest) = (piece.moment, piece.moment)
+                (lowest, highest) = (piece.recoveryPoint, piece.recoveryPoint)
             }
             if piece.page != last?.page { gathered += piece.page?.bytes ?? 0 }
             last = piece
@@ -175,7 +182,7 @@ public struct RestoreInquiry: Sendable {
     /// Returns the newest recovery point of each shard.
     private func moments(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
         ranges.map { range in
-            plan.pieces(in: range).map(\.moment).min() ?? plan.moments.lowerBound
+            plan.pieces(in: range).map(\.recoveryPoint).min() ?? plan.recoveryPoints.lowerBound
         }
     }
 
@@ -184,7 +191,7 @@ public struct RestoreInquiry: Sendable {
     /// All tables of a lost cluster in order of ID, and what they lack. An incomplete table is planned up
     /// to its break, unless the source skips gaps.
     static func all(
-        from source: RestoreSource, _ assessment: RestoreAssessment, at moment: Sequencer?,
+        from source: RestoreSource, _ assessment: RestoreAssessment, at recoveryPoint: Sequencer?,
         groups: Int, estimateSize: SizeEstimator? = nil
     ) -> (requests: [RestoreRequest], problems: [(table: String, problem: String)]) {
         let coverage = Coverage(assessment.archive)
@@ -194,12 +201,13 @@ public struct RestoreInquiry: Sendable {
         for found in assessment.tables where found.gaps.first?.reason != .unfinished {
             let (table, skipsGaps) = (found.table, source.skipsGaps && !found.isComplete)
             var inquiry = RestoreInquiry(
-                table: table.name, moment: moment, name: table.name, cluster: source.cluster,
+                table: table.name, recoveryPoint: recoveryPoint, name: table.name,
+                cluster: source.cluster,
                 groups: groups)
             inquiry.estimateSize = estimateSize
-            if !found.isComplete, !skipsGaps, moment != nil || found.recoveryPoint == nil {
+            if !found.isComplete, !skipsGaps, recoveryPoint != nil || found.recoveryPoint == nil {
                 guard let latest = found.latestRestorable else { continue }
-                inquiry.moment = table.quorum == nil ? latest : latest.lastWholeMillisecond
+                inquiry.recoveryPoint = table.quorum == nil ? latest : latest.lastWholeMillisecond
             }
             do throws(DatabaseError) {
                 var request = try inquiry.plan(table, skipsGaps ? skipping : coverage)
@@ -236,7 +244,7 @@ public struct RestoreInquiry: Sendable {
 
     // MARK: Words
 
-    var time: String { moment.map { " as it was at \($0.utc)" } ?? "" }
+    var time: String { recoveryPoint.map { " as it was at \($0.utc)" } ?? "" }
 
     private func noTable(_ entries: [TableEntry], unnamed: [Table]) -> DatabaseError {
         let others = unnamed.prefix(8).map(\.name).joined(separator: ", ")

@@ -19,9 +19,9 @@ public struct SitePlan: Sendable {
     /// What skipping gaps could not bring up to date.
     public private(set) var incompleteCollections: [(table: String, IncompleteCollection)] = []
 
-    /// `moment` nil: the latest recovery point of each key range.
+    /// `recoveryPoint` nil: the latest recovery point of each key range.
     public init(
-        _ source: RestoreSource, _ assessment: RestoreAssessment, at moment: Sequencer?,
+        _ source: RestoreSource, _ assessment: RestoreAssessment, at recoveryPoint: Sequencer?,
         groups: Int,
         usesCallersNames: Bool, estimateSize: RestoreInquiry.SizeEstimator? = nil
     ) {
@@ -30,7 +30,7 @@ public struct SitePlan: Sendable {
         newest = assessment.archive.newest
         sample = assessment.inputs.last(where: assessment.archive.isUsable)
         (requests, problems) = RestoreInquiry.all(
-            from: source, assessment, at: moment, groups: groups, estimateSize: estimateSize)
+            from: source, assessment, at: recoveryPoint, groups: groups, estimateSize: estimateSize)
     }
 
     /// `wanted` nil: the only other cluster. `clusters`: those with a backup at `location`.
@@ -71,9 +71,11 @@ public struct SitePlan: Sendable {
     // MARK: Names
 
     public func keyspace(in known: Archive) -> RestorePlan? {
-        guard let keys = requests.first(where: { $0.name == Table.ofNames }) else { return nil }
+        guard let keys = requests.first(where: { $0.name == Table.keyspace }) else { return nil }
         return try? Coverage(known, skipsGaps: keys.skipsGaps)
-            .plan(restoring: keys.source, at: keys.moments.isEmpty ? keys.records.moment : nil)
+            .plan(
+                restoring: keys.source,
+                at: keys.recoveryPoints.isEmpty ? keys.records.recoveryPoint : nil)
     }
 
     /// For a table whose creation had not finished.

@@ -16,8 +16,8 @@ public enum ShippedFiles {
     public static func find(_ places: [String], near binaries: String) -> String? {
         var folder = binaries[...]
         while let slash = folder.lastIndex(of: "/") {
-            for place in places where access("\(folder)/\(place)", R_OK) == 0 {
-                return "\(folder)/\(place)"
+            for location in places where access("\(folder)/\(location)", R_OK) == 0 {
+                return "\(folder)/\(location)"
             }
             folder = folder[..<slash]
         }

@@ -26,16 +26,16 @@ public final class GzipUnpacker: Unpacker {
     }
 
     public func unpack(
-        _ packed: Bytes, from place: inout Int, into plain: inout Bytes
+        _ packed: Bytes, from index: inout Int, into plain: inout Bytes
     ) throws(DatabaseError) {
         if isComplete {
             // Some programs fill up the last block.
-            while place < packed.count, packed[place] == 0 { place += 1 }
-            guard place < packed.count else { return }
+            while index < packed.count, packed[index] == 0 { index += 1 }
+            guard index < packed.count else { return }
             inflateReset(stream)
             isComplete = false
         }
-        let (old, start) = (plain.count, place)
+        let (old, start) = (plain.count, index)
         plain.append(contentsOf: repeatElement(0, count: unpackedPieceBytes))
         let status = plain.withUnsafeMutableBytes { target in
             packed.withUnsafeBytes { source in
@@ -48,7 +48,7 @@ public final class GzipUnpacker: Unpacker {
             }
         }
         plain.removeLast(Int(stream.pointee.avail_out))
-        place = packed.count - Int(stream.pointee.avail_in)
+        index = packed.count - Int(stream.pointee.avail_in)
         // Z_BUF_ERROR: there was nothing to be done.
         guard status == Z_OK || status == Z_STREAM_END || status == Z_BUF_ERROR else {
             let reason = stream.pointee.msg.map { String(cString: $0) } ?? "error \(status)"

@@ -4,10 +4,10 @@ import KVBase
 
 /// Decompresses one stream. Not for more than one thread.
 public protocol Unpacker: AnyObject {
-    /// Decompresses `packed` from offset `place`, and advances that past the input used. Appends at
+    /// Decompresses `packed` from offset `index`, and advances that past the input used. Appends at
     /// most `unpackedPieceBytes` to `plain`, however little input that takes.
     func unpack(
-        _ packed: Bytes, from place: inout Int, into plain: inout Bytes
+        _ packed: Bytes, from index: inout Int, into plain: inout Bytes
     ) throws(DatabaseError)
 
     /// Whether more output is available without further input.

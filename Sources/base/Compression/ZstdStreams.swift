@@ -13,12 +13,12 @@ public final class ZstdUnpacker: Unpacker {
     deinit { ZSTD_freeDCtx(context) }
 
     public func unpack(
-        _ packed: Bytes, from place: inout Int, into plain: inout Bytes
+        _ packed: Bytes, from index: inout Int, into plain: inout Bytes
     ) throws(DatabaseError) {
         let old = plain.count
         plain.append(contentsOf: repeatElement(0, count: unpackedPieceBytes))
         var output = ZSTD_outBuffer(dst: nil, size: unpackedPieceBytes, pos: 0)
-        var input = ZSTD_inBuffer(src: nil, size: packed.count, pos: place)
+        var input = ZSTD_inBuffer(src: nil, size: packed.count, pos: index)
         let left = plain.withUnsafeMutableBytes { target in
             packed.withUnsafeBytes { source in
                 output.dst = target.baseAddress! + old
@@ -27,7 +27,7 @@ public final class ZstdUnpacker: Unpacker {
             }
         }
         plain.removeLast(unpackedPieceBytes - output.pos)
-        place = input.pos
+        index = input.pos
         guard ZSTD_isError(left) == 0 else {
             throw DatabaseError(.malformed, "zstd: \(String(cString: ZSTD_getErrorName(left)))")
         }

@@ -4,11 +4,11 @@
 /// files of a newer one. The version number and its checksum are at fixed offsets, which
 /// distinguishes a newer version from corruption.
 public enum EncodingVersion {
-    /// The fatal error for finding version `found` in `place` when only up to `known` is supported.
-    public static func newer(_ place: String, _ found: Int, known: Int) -> DatabaseError {
+    /// The fatal error for finding version `found` in `location` when only up to `known` is supported.
+    public static func newer(_ location: String, _ found: Int, known: Int) -> DatabaseError {
         DatabaseError(
             .newer,
-            "\(place) was written by a later version, in format \(found); this is"
+            "\(location) was written by a later version, in format \(found); this is"
                 + " \(Product.version), which supports formats up to \(known). Install the later"
                 + " version. Nothing was changed.")
     }
@@ -16,12 +16,12 @@ public enum EncodingVersion {
     /// The same check for a file that starts with `magic`: six letters and a two-digit version. Nil
     /// unless it is a newer version of the format whose latest supported magic is `known`.
     public static func newer(
-        _ place: String, magic: UInt64, known: UInt64
+        _ location: String, magic: UInt64, known: UInt64
     ) -> DatabaseError? {
         guard magic << 16 == known << 16, let found = number(magic), let newest = number(known),
             found > newest
         else { return nil }
-        return newer(place, found, known: newest)
+        return newer(location, found, known: newest)
     }
 
     private static func number(_ magic: UInt64) -> Int? {

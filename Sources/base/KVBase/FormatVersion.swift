@@ -36,8 +36,8 @@ public struct FormatVersionRange: Hashable, Sendable {
     }
 
     /// This program's range in a cluster at `level`, whose formats lower versions cannot read.
-    public static func own(from level: FormatVersion = .first) -> FormatVersionRange {
-        FormatVersionRange(lowest: level.rawValue, highest: FormatVersion.highest.rawValue)
+    public static func own(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
+        FormatVersionRange(lowest: formatVersion.rawValue, highest: FormatVersion.highest.rawValue)
     }
 
     public func overlaps(_ other: FormatVersionRange) -> Bool {
@@ -51,12 +51,12 @@ public struct FormatVersionMarker: Hashable, Sendable {
     /// The metadata key of the record, which is absent at format version 1.
     public static let key = Bytes("level".utf8)
 
-    public var level: UInt8
+    public var formatVersion: UInt8
     /// The version of the program that raised the format version.
     public var version: String
 
     public init(level: UInt8, version: String) {
-        self.level = level
+        self.formatVersion = level
         self.version = version
     }
 
@@ -71,18 +71,18 @@ public struct FormatVersionMarker: Hashable, Sendable {
 
     public func encode() -> Bytes {
         var writer = ByteWriter()
-        writer.write(level)
+        writer.write(formatVersion)
         writer.write(version)
         return writer.take()
     }
 
-    /// The format version of `place`. Throws `.newer`, which stops a daemon permanently, if this
+    /// The format version of `location`. Throws `.newer`, which stops a daemon permanently, if this
     /// program does not support it.
-    public func known(in place: String) throws(DatabaseError) -> FormatVersion {
-        if let level = FormatVersion(rawValue: level) { return level }
+    public func known(in location: String) throws(DatabaseError) -> FormatVersion {
+        if let formatVersion = FormatVersion(rawValue: formatVersion) { return formatVersion }
         throw DatabaseError(
             .newer,
-            "\(place) was written at format version \(level) by \(version); this is"
+            "\(location) was written at format version \(formatVersion) by \(version); this is"
                 + " \(Product.version), which supports format versions up to"
                 + " \(FormatVersion.highest.rawValue). Install \(version) or later. Nothing was changed."
         )

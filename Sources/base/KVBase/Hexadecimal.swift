@@ -34,14 +34,14 @@ public enum HexText {
         let digits = Bytes(text.utf8)
         var bytes: Bytes = []
         bytes.reserveCapacity(digits.count / 2)
-        var place = 0
-        while place < digits.count {
-            guard place + 2 <= digits.count,
+        var index = 0
+        while index < digits.count {
+            guard index + 2 <= digits.count,
                 let byte = UInt64(
-                    hex: String(decoding: digits[place..<place + 2], as: UTF8.self), count: 2)
+                    hex: String(decoding: digits[index..<index + 2], as: UTF8.self), count: 2)
             else { throw DatabaseError(.invalidRequest, "not hexadecimal") }
             bytes.append(UInt8(byte))
-            place += 2
+            index += 2
         }
         return bytes
     }

@@ -50,15 +50,15 @@ public enum Limits {
     /// frame.
     public static let pieceBytesMax = 4 << 20
     /// The most bytes of a response to an operator's tool, over all its pieces.
-    public static let answerBytesMax = 128 << 20
+    public static let responseBytesMax = 128 << 20
     /// Most bytes of the request for a page: two keys, and all shards of a table.
     public static let listRequestBytesMax = 2 * keyBytesMax + (64 << 10)
     /// Most bytes in one page of a list between node and router, but for its last record.
     public static let listPageBytesMax = 1 << 20
     /// The most bytes of a shard command, which has at most two keys. A daemon of format version 1
     /// fails its disk if it meets a longer one than it supports.
-    public static func shardCommandBytesMax(at level: FormatVersion) -> Int {
-        level < .loggedUpdates ? valueBytesMax : 3 << 20
+    public static func shardCommandBytesMax(at formatVersion: FormatVersion) -> Int {
+        formatVersion < .loggedUpdates ? valueBytesMax : 3 << 20
     }
     /// Most bytes of a transaction of the metadata: an append message with it must fit a frame.
     public static let transactionBytesMax = 15 << 20

@@ -42,10 +42,10 @@ private final class ParallelCalls<Item: Sendable, Value: Sendable>: Sendable {
     }
 
     func work() {
-        while let place = take() {
-            let value = body(items[place])
+        while let index = take() {
+            let value = body(items[index])
             state.withLock { state in
-                state.results[place] = value
+                state.results[index] = value
                 state.done += 1
                 progress(state.done)
             }

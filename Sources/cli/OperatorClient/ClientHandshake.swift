@@ -15,7 +15,7 @@ public enum ClientHandshake {
         var writer = ByteWriter()
         Hello(role: role, cluster: 0, name: caller).append(to: &writer)
         try socket.send(writer.take(), deadline: deadline)
-        let (kind, levels, body) = try readWhole(socket, &received, deadline)
+        let (kind, formatVersions, body) = try readWhole(socket, &received, deadline)
         guard kind == .hello else {
             throw ClientError(
                 .malformed,
@@ -24,7 +24,7 @@ public enum ClientHandshake {
         let hello: Hello
         do throws(DatabaseError) {
             hello = try ByteReader.decode(body) { (reader) throws(DatabaseError) in
-                try Hello(from: &reader, levels: levels)
+                try Hello(from: &reader, formatVersions: formatVersions)
             }
         } catch {
             throw ClientError(
@@ -63,9 +63,9 @@ public enum ClientHandshake {
         _ socket: BlockingSocket, _ received: inout Bytes, _ deadline: Deadline
     ) throws(ClientError) -> (FrameKind, FormatVersionRange?, Bytes) {
         while true {
-            if let (kind, levels, body, count) = try parse(received, from: socket.address) {
+            if let (kind, formatVersions, body, count) = try parse(received, from: socket.address) {
                 received.removeFirst(count)
-                guard kind == .goodbye else { return (kind, levels, body) }
+                guard kind == .goodbye else { return (kind, formatVersions, body) }
                 throw goodbye(body, from: socket.address)
             }
             guard try socket.receive(into: &received, deadline: deadline) else {

@@ -33,10 +33,10 @@ public struct ClientIdentity: Sendable {
         try self.init(content, from: directory)
     }
 
-    /// The same of what a daemon has read already. `place`: what to call it. `trusted`: in the place of the
+    /// The same of what a daemon has read already. `location`: what to call it. `trusted`: in the place of the
     /// authorities that `content` names.
     public init(
-        _ content: SecurityDirectory.Content, from place: String, trusted: [Certificate]? = nil
+        _ content: SecurityDirectory.Content, from location: String, trusted: [Certificate]? = nil
     ) throws(ClientError) {
         do throws(DatabaseError) {
             let now = Int64(time(nil))
@@ -45,7 +45,7 @@ public struct ClientIdentity: Sendable {
             var chain = content.chain
             if chain.first?.identity == nil || chain.first?.validity.contains(now) != true {
                 guard let signed = Self.sign(identity, key, content, at: now) else {
-                    throw DatabaseError(.unauthenticated, Self.lack(of: content, place, at: now))
+                    throw DatabaseError(.unauthenticated, Self.lack(of: content, location, at: now))
                 }
                 chain = signed
             }
@@ -64,26 +64,26 @@ public struct ClientIdentity: Sendable {
     }
 
     private static func lack(
-        of content: SecurityDirectory.Content, _ place: String, at now: Int64
+        of content: SecurityDirectory.Content, _ location: String, at now: Int64
     ) -> String {
         if let own = content.chain.first, own.identity != nil {
             return now < own.validity.lowerBound
-                ? "the certificate in \(place) is not valid yet: check the clock of this machine"
-                : "the certificate in \(place) has expired: run kvctl user login for a new one"
+                ? "the certificate in \(location) is not valid yet: check the clock of this machine"
+                : "the certificate in \(location) has expired: run kvctl user login for a new one"
         }
         if !content.chain.isEmpty {
             return
-                "the certificate in \(place) has no identity: it needs exactly one URI like rangekeeper://user/NAME"
+                "the certificate in \(location) has no identity: it needs exactly one URI like rangekeeper://user/NAME"
         }
-        guard content.seal != nil else {
+        guard content.rootSecret != nil else {
             return
-                "\(place) has no certificate: kvctl user login creates one, and each controller "
+                "\(location) has no certificate: kvctl user login creates one, and each controller "
                 + "has one in DATA/security; with an external CA, put key.pem and "
                 + "certificate.pem there"
         }
         return content.state?.signing == nil
-            ? "\(place) has a CA root secret, but no 'state' file that names a CA: copy it from DATA/security of any node"
-            : "the CA root secret in \(place) does not match the cluster's current CA"
+            ? "\(location) has a CA root secret, but no 'state' file that names a CA: copy it from DATA/security of any node"
+            : "the CA root secret in \(location) does not match the cluster's current CA"
     }
 
     private static func failure(_ error: DatabaseError) -> ClientError {
@@ -105,8 +105,8 @@ public struct ClientIdentity: Sendable {
     private static func sign(
         _ identity: Identity, _ key: PrivateKey, _ content: SecurityDirectory.Content, at now: Int64
     ) -> [Certificate]? {
-        guard let seal = content.seal, let authority = content.state?.signing,
-            let signer = RootSecret.signer(for: authority, seal: seal)
+        guard let rootSecret = content.rootSecret, let authority = content.state?.signing,
+            let signer = RootSecret.signer(for: authority, rootSecret: rootSecret)
         else { return nil }
         let serial = CertificateSerial.make(
             at: UInt64(now) * 1_000, drawn: SecureRandom.number())

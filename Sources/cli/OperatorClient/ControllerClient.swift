@@ -31,7 +31,7 @@ public final class ControllerClient {
             do throws(ClientError) {
                 return try connection.call(verb, arguments, deadline: deadline)
             } catch {
-                if !error.isAnswer { self.connection = nil }
+                if !error.isResponse { self.connection = nil }
                 guard error.kind == .answered(.notLeader) else { throw error }
             }
         }
@@ -59,7 +59,7 @@ public final class ControllerClient {
                 do throws(ClientError) {
                     return try connection!.call(verb, arguments, deadline: deadline)
                 } catch {
-                    if !error.isAnswer { connection = nil }
+                    if !error.isResponse { connection = nil }
                     guard error.kind == .answered(.notLeader) else { throw error }
                     failures.append(error.message)
                     last = error
@@ -106,7 +106,7 @@ public final class ControllerClient {
 
 extension ClientError {
     /// Whether the daemon answered, so that the connection is still good.
-    var isAnswer: Bool {
+    var isResponse: Bool {
         if case .answered = kind { return true }
         return false
     }

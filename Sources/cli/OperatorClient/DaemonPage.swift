@@ -45,7 +45,7 @@ public struct DaemonPage: Sendable {
         _ path: String, of daemons: [(name: String, admin: String)], identity: ClientIdentity?,
         timeout: Double
     ) -> (pages: [DaemonPage], silent: [(name: String, reason: String)]) {
-        let answers = inParallel(daemons, atOnce: 16) { daemon -> (DaemonPage?, String) in
+        let responses = inParallel(daemons, atOnce: 16) { daemon -> (DaemonPage?, String) in
             do throws(ClientError) {
                 let page = try AdminPage.get(
                     path, from: daemon.admin, identity: identity,
@@ -61,7 +61,7 @@ public struct DaemonPage: Sendable {
         }
         var pages: [DaemonPage] = []
         var silent: [(name: String, reason: String)] = []
-        for (daemon, (page, reason)) in zip(daemons, answers) {
+        for (daemon, (page, reason)) in zip(daemons, responses) {
             if let page {
                 pages.append(page)
             } else {
@@ -87,7 +87,7 @@ public enum SlowRequests {
 
     /// Routers name none for plain keys.
     public static func table(of request: SlowRequestView) -> String {
-        request.table.isEmpty && !request.key.isEmpty ? Table.ofNames : request.table
+        request.table.isEmpty && !request.key.isEmpty ? Table.keyspace : request.table
     }
 
     /// What people know its client by.

@@ -6,9 +6,9 @@ import WireProtocol
 
 public enum NodeConnection {
     /// Everything the node at `address` (`host:port` of its RPC) knows.
-    public static func holdings(
+    public static func inventory(
         address: String, identity: ClientIdentity? = nil, deadline: Deadline
-    ) throws(ClientError) -> NodeHoldings {
+    ) throws(ClientError) -> NodeInventory {
         let socket = try BlockingSocket(
             address: address, security: identity?.context, deadline: deadline)
         var received: Bytes = []
@@ -20,22 +20,22 @@ public enum NodeConnection {
         var writer = ByteWriter()
         Frame.append(.holdingsRequest, to: &writer) { _ in }
         try socket.send(writer.take(), deadline: deadline)
-        var holdings: NodeHoldings?
+        var inventory: NodeInventory?
         while true {
             let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
             // A node also sends leader announcements on every connection.
             guard kind == .holdings else { continue }
-            if body.isEmpty, let holdings { return holdings }
+            if body.isEmpty, let inventory { return inventory }
             do throws(DatabaseError) {
-                if holdings == nil {
-                    holdings = try ByteReader.decode(body) { (reader) throws(DatabaseError) in
-                        try NodeHoldings(headFrom: &reader)
+                if inventory == nil {
+                    inventory = try ByteReader.decode(body) { (reader) throws(DatabaseError) in
+                        try NodeInventory(headFrom: &reader)
                     }
-                    holdings?.level = peer.levels.lowest
+                    inventory?.formatVersion = peer.formatVersions.lowest
                 } else {
-                    holdings?.replicas.append(
+                    inventory?.replicas.append(
                         try ByteReader.decode(body) { (reader) throws(DatabaseError) in
-                            try ReplicaHolding(from: &reader)
+                            try ReplicaInventory(from: &reader)
                         })
                 }
             } catch {

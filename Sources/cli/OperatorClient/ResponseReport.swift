@@ -24,20 +24,20 @@ public struct ResponseReport {
         var durations: [Int: Double] = [:]
         var troubles: [Int: Trouble] = [:]
         for router in routers {
-            let answers = router.page["answers"]
-            guard let commands = answers["commands"].number else {
+            let responses = router.page["answers"]
+            guard let commands = responses["commands"].number else {
                 without.append(router.name)
                 continue
             }
             self.commands += commands
-            errors += answers["errors"].number ?? 0
-            troubleSeconds = max(troubleSeconds, (answers["troubles_ms"].number ?? 0) / 1_000)
-            for bucket in answers["durations"].elements {
+            errors += responses["errors"].number ?? 0
+            troubleSeconds = max(troubleSeconds, (responses["troubles_ms"].number ?? 0) / 1_000)
+            for bucket in responses["durations"].elements {
                 durations[bucket["above_us"].int ?? 0, default: 0] += bucket["count"].number ?? 0
             }
             // By whole steps, so that those of all routers still meet.
             let lead = Int((Double(router.lead) / Self.stepMs).rounded()) &* Int(Self.stepMs)
-            for told in answers["troubles"].elements {
+            for told in responses["troubles"].elements {
                 let at = (told["at"].int ?? 0) &- lead
                 troubles[at, default: Trouble(at: at)].slow += told["slow"].number ?? 0
                 troubles[at, default: Trouble(at: at)].errors += told["errors"].number ?? 0
@@ -52,13 +52,13 @@ public struct ResponseReport {
     /// filled evenly; the last one has no end.
     private static func slowestPercent(_ buckets: [(key: Int, value: Double)]) -> Double? {
         var faster = buckets.reduce(0) { $0 + $1.value } * 0.99
-        for (place, bucket) in buckets.enumerated() where bucket.value > 0 {
+        for (index, bucket) in buckets.enumerated() where bucket.value > 0 {
             guard faster <= bucket.value else {
                 faster -= bucket.value
                 continue
             }
             let (start, end) = (
-                Double(bucket.key), Double(buckets[min(place + 1, buckets.count - 1)].key)
+                Double(bucket.key), Double(buckets[min(index + 1, buckets.count - 1)].key)
             )
             return (start + (end - start) * faster / bucket.value) / 1_000
         }

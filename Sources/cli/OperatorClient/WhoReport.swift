@@ -27,7 +27,7 @@ public struct WhoReport {
     /// Per second, of all tables.
     public private(set) var operations = 0.0
     /// Nil when no router tells it.
-    public let answers: ResponseReport?
+    public let responses: ResponseReport?
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
     /// The costliest first.
@@ -50,7 +50,7 @@ public struct WhoReport {
         sizes: [TableView] = [], limit: Int
     ) {
         self.limit = limit
-        answers = ResponseReport(routers)
+        responses = ResponseReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
         keys = KeyLists(nodes: nodes, tables: sizes, limit: limit)
         seconds = routers.map(\.spanSeconds).max() ?? 0
@@ -148,7 +148,7 @@ public struct WhoReport {
 
     public var view: WhoView {
         WhoView(
-            seconds: seconds, operations: operations, answers: Nullable(answers?.view),
+            seconds: seconds, operations: operations, responses: Nullable(responses?.view),
             tables: tables.prefix(limit).map {
                 WhoView.Table(
                     name: $0.name[0], routersPercent: $0.routers, nodesPercent: $0.nodes,

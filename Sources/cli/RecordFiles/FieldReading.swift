@@ -36,7 +36,7 @@ struct FieldReading {
     }
 
     private func bytes(
-        of field: Field, _ form: FieldEncoding, _ name: String, bytesMax: Int,
+        of field: Field, _ encoding: FieldEncoding, _ name: String, bytesMax: Int,
         _ notes: inout ReadingNotes
     ) throws(FileProblem) -> Bytes {
         if let fault = TextCheck.firstFault(in: field.text) {
@@ -46,16 +46,17 @@ struct FieldReading {
                 "byte 0x\(byte) of the \(name) is not valid UTF-8; for a file saved on Windows,"
                     + " try --encoding windows-1252")
         }
-        guard let bytes = form.decode(field.text) else {
+        guard let bytes = encoding.decode(field.text) else {
             let begin = String(decoding: field.text.prefix(40), as: UTF8.self)
             throw problem(
                 field,
-                "the \(name) is not valid \(form == .hex ? "hexadecimal" : "base64"): '\(begin)'")
+                "the \(name) is not valid \(encoding == .hex ? "hexadecimal" : "base64"): '\(begin)'"
+            )
         }
         guard bytes.count <= bytesMax else {
             throw problem(field, "the \(name) has \(bytes.count) bytes; the limit is \(bytesMax)")
         }
-        if form == .mixed, FieldEncoding.isMarked(field.text) { notes.markedFields.add(line) }
+        if encoding == .mixed, FieldEncoding.isMarked(field.text) { notes.markedFields.add(line) }
         return bytes
     }
 

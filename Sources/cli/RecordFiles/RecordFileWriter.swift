@@ -58,10 +58,11 @@ public struct RecordFileWriter: Sendable {
     /// The records with a cell that a spreadsheet would evaluate.
     public func formulas(in records: [FileRecord]) -> [FileRecord] {
         guard format != .jsonl, !isForSpreadsheet else { return [] }
-        func isFormula(_ bytes: Bytes, _ form: FieldEncoding) -> Bool {
+        func isFormula(_ bytes: Bytes, _ encoding: FieldEncoding) -> Bool {
             // Avoids encoding twice: only base64, with its `+`, can turn other data into a formula.
-            guard form == .base64 || SpreadsheetCell.isFormula(bytes) else { return false }
-            return form.encode(bytes, admitsControls: false).map(SpreadsheetCell.isFormula) ?? false
+            guard encoding == .base64 || SpreadsheetCell.isFormula(bytes) else { return false }
+            return encoding.encode(bytes, admitsControls: false).map(SpreadsheetCell.isFormula)
+                ?? false
         }
         return records.filter { isFormula($0.key, keyForm) || isFormula($0.value, valueForm) }
     }

@@ -82,11 +82,11 @@ public struct Balancer: Sendable {
     }
 
     /// The group was left above `split.rate`.
-    public mutating func noteHotGroup(_ impasse: Impasse) { groupRate.note(impasse) }
+    public mutating func recordHotGroup(_ impasse: Impasse) { groupRate.record(impasse) }
 
     /// An operation has split a shard of the group, or taken one from it.
-    public mutating func noteChangedShards(in group: GroupID, now: Instant) {
-        groupRate.noteChangedShards(in: group, now: now)
+    public mutating func recordChangedShards(in group: GroupID, now: Instant) {
+        groupRate.recordChangedShards(in: group, now: now)
     }
 
     public func load(of group: GroupID) -> Load { estimates[group].load }
@@ -130,13 +130,13 @@ public struct Balancer: Sendable {
         budget.expire(now: now)
         refusals.expire(now: now)
         for handover in running.collectHandovers(snapshot, shards) {
-            detector.note(handover, of: estimates[handover.source].load, now: now)
+            detector.record(handover, of: estimates[handover.source].load, now: now)
             estimates.move(handover.load, from: handover.source, to: handover.receiver, now: now)
-            round?.note(handover, now: now)
+            round?.record(handover, now: now)
         }
         for outcome in running.collect(snapshot, shards, now: now) {
             budget.charge(outcome.bytes, now: now)
-            round?.note(outcome, now: now)
+            round?.record(outcome, now: now)
             if !outcome.succeeded {
                 refusals.add(
                     outcome.step, reason: "the last rebalancing step did not complete", now: now)
@@ -257,7 +257,7 @@ public struct Balancer: Sendable {
     private mutating func endRound(
         _ result: RoundResult, now: Instant, into output: inout BalanceOutput
     ) {
-        if let round { backoff.note(result, of: round, changes, now: now) }
+        if let round { backoff.record(result, of: round, changes, now: now) }
         if round?.isConfirmed != true { output.results.append(result) }
         round = nil
         layout.aim(atLeast: 0)
@@ -277,7 +277,7 @@ public struct Balancer: Sendable {
             isWaiting = next.isWaiting
             for move in next.moves {
                 running.add(move)
-                round.note(move, now: now)
+                round.record(move, now: now)
             }
         }
         output.steps += running.start(snapshot, shards, now: now) { planned, node in

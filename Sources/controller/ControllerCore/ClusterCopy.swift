@@ -35,7 +35,7 @@ public struct ClusterCopy: Hashable, Sendable {
     ]
     private static let keys = [
         StoreKey.cluster, StoreKey.term, StoreKey.ids, StoreKey.restored, StoreKey.nextOperation,
-        StoreKey.level, StoreKey.repairPause,
+        StoreKey.formatVersion, StoreKey.repairPause,
     ]
     /// Where `init` looks for records.
     public static var places: [Bytes] { keys + prefixes }
@@ -59,7 +59,7 @@ public struct ClusterCopy: Hashable, Sendable {
         revision = controller.revision
         var settings = controller.settings
         // Below format version 7 the setting has no effect, and an older kvctl cannot read it.
-        if controller.level < .handovers { settings.allowsHandovers = true }
+        if controller.formatVersion < .handovers { settings.allowsHandovers = true }
         self.settings = settings
         self.records = records.filter { record in
             Self.keys.contains(record.key)
@@ -83,7 +83,7 @@ public struct ClusterCopy: Hashable, Sendable {
         writer.write(settings.repairs)
         for time in [
             settings.nodeSuspectAfter, settings.nodeDownAfter, settings.repairAfter,
-            settings.illAfter,
+            settings.degradedAfter,
         ] { writer.write(time.count) }
         writer.write(list: records) { writer, record in
             writer.write(record.key)
@@ -128,7 +128,7 @@ public struct ClusterCopy: Hashable, Sendable {
         settings.nodeSuspectAfter = Nanoseconds(try reader.readUInt64())
         settings.nodeDownAfter = Nanoseconds(try reader.readUInt64())
         settings.repairAfter = Nanoseconds(try reader.readUInt64())
-        settings.illAfter = Nanoseconds(try reader.readUInt64())
+        settings.degradedAfter = Nanoseconds(try reader.readUInt64())
         records = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             MetadataRecord(
                 key: try reader.readBytes(), value: try reader.readBytes(),
@@ -152,12 +152,12 @@ public struct ClusterCopy: Hashable, Sendable {
 extension Controller {
     fileprivate func isOfLed(_ key: Bytes) -> Bool {
         let id = StoreKey.number(of: key)
-        func isLed(_ group: GroupID) -> Bool { groups[group]?.record.isLed != false }
-        if key.starts(with: StoreKey.groupPrefix) { return isLed(GroupID(id)) }
+        func isRaftGroup(_ group: GroupID) -> Bool { groups[group]?.record.isRaftGroup != false }
+        if key.starts(with: StoreKey.groupPrefix) { return isRaftGroup(GroupID(id)) }
         if key.starts(with: StoreKey.tablePrefix) { return tables[TableID(id)]?.quorum == nil }
         if key.starts(with: StoreKey.shardPrefix) { return owners[ShardID(id)] == nil }
         if key.starts(with: StoreKey.operationPrefix) {
-            return operations[OperationID(id)].map { isLed($0.record.group) } ?? true
+            return operations[OperationID(id)].map { isRaftGroup($0.record.group) } ?? true
         }
         return true
     }
@@ -206,11 +206,11 @@ extension Controller {
     /// Returns the node's replica reports, including those of replicas that operations are adding.
     private func reports(of node: NodeStatus) -> [ReplicaReport] {
         let id = node.record.id
-        let placed = node.groups.compactMap { groups[$0] }.filter(\.record.isLed).compactMap {
+        let placed = node.groups.compactMap { groups[$0] }.filter(\.record.isRaftGroup).compactMap {
             status in status.placementIndex(node: id).flatMap { status.reports[$0] }
         }
         let coming = operations.open.filter { $0.record.new.node == id }.compactMap {
-            groups.newcomers[$0.record.new.replica]
+            groups.joiningOwners[$0.record.new.replica]
         }
         return placed + coming
     }

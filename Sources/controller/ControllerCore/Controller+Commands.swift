@@ -8,7 +8,7 @@ extension Controller {
         _ outcomes: [CommandOutcome], on connection: ConnectionID, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard isActing, let node = nodes.id(on: connection) else { return }
+        guard isActive, let node = nodes.id(on: connection) else { return }
         for outcome in outcomes where outcome.controllerTerm == term {
             guard let target = outbox.target(of: outcome) else { continue }
             switch target {

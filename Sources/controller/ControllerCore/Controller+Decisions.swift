@@ -37,13 +37,13 @@ extension Controller {
         var decision = Decision(
             number: log.next, at: clock - min(clock, ago.count / 1_000_000), nodes: nodes,
             group: group, operation: operation, shard: shard, text: text)
-        if level >= .decisionOrigins {
+        if formatVersion >= .decisionOrigins {
             decision.kind = kind
-            decision.groups = Array(groups.prefix(Self.groupsToldMax))
+            decision.groups = Array(groups.prefix(Self.groupsReportedMax))
             decision.table = table ?? tableName(shard, operation)
             decision.cause = cause == 0 ? log.command : cause
         }
-        if level >= .typedEvents {
+        if formatVersion >= .typedEvents {
             decision.storedEvent = event
             decision.links = links
             decision.check = check
@@ -61,12 +61,13 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         decide(
-            event.text(at: level) + detail, event: event, kind: kind, nodes: nodes, groups: groups,
+            event.text(at: formatVersion) + detail, event: event, kind: kind, nodes: nodes,
+            groups: groups,
             now: now, into: &effects)
     }
 
     /// Bounds the groups listed in one entry, because a node may lead thousands.
-    private static let groupsToldMax = 1_000
+    private static let groupsReportedMax = 1_000
 
     /// Returns the name of the table that a decision concerns, or an empty string.
     private func tableName(_ shard: ShardID, _ operation: OperationID) -> String {
@@ -80,13 +81,13 @@ extension Controller {
 
     /// Stores the decisions of this step that no other transaction included.
     mutating func storeDecisions(into effects: inout ControllerEffects) {
-        guard isActing, log.hasNew else { return }
+        guard isActive, log.hasNew else { return }
         store(MetadataTransaction(), then: .nothing, into: &effects)
     }
 
     /// Stores an audit entry before its command's changes, so every effective command is logged.
     mutating func audit(_ entry: AuditEntry, into effects: inout ControllerEffects) {
-        guard isActing else { return }
+        guard isActive else { return }
         var transaction = MetadataTransaction()
         log.audit(entry, countMax: settings.auditEntriesMax, in: &transaction)
         store(transaction, then: .nothing, into: &effects)

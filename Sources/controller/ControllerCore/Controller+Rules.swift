@@ -75,8 +75,8 @@ extension Controller: ClusterView {
                 now: now, into: &effects)
             startCancel(status, now: now, into: &effects)
         case .endReunion(let table): endReunion(of: table, into: &effects)
-        case .substitutes(let group, let change):
-            changeSubstitutes(of: group, change, because: reason, into: &effects)
+        case .hintReplicas(let group, let change):
+            changeHintReplicas(of: group, change, because: reason, into: &effects)
         case .dissolve(let group): dissolve(group, because: reason, into: &effects)
         case .makeSpare(let node): makeSpare(node, because: reason, into: &effects)
         case .drill:

@@ -4,10 +4,10 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    enum Standing: Sendable {
+    enum Phase: Sendable {
         case candidate(Candidacy)
         case takingOver
-        case acting(since: Instant)
+        case active(since: Instant)
         case resigned
     }
 
@@ -16,33 +16,36 @@ extension Controller {
         var lease: LeaseID
         /// The store was empty.
         var isFounding: Bool
-        var actingBefore: (holder: String, revision: Revision)?
+        var activeBefore: (holder: String, revision: Revision)?
     }
 
-    public var isActing: Bool { if case .acting = standing { true } else { false } }
-    public var hasResigned: Bool { if case .resigned = standing { true } else { false } }
+    public var isActive: Bool { if case .active = role { true } else { false } }
+    public var hasResigned: Bool { if case .resigned = role { true } else { false } }
     /// When this controller became active, or `.origin` if it is not active.
-    var actingSince: Instant { if case .acting(let since) = standing { since } else { .origin } }
+    var activeSince: Instant { if case .active(let since) = role { since } else { .origin } }
 
     mutating func takeOver(into effects: inout ControllerEffects) {
-        guard case .candidate(let candidacy) = standing else {
+        guard case .candidate(let candidacy) = role else {
             preconditionFailure("internal error: the controller was activated twice")
         }
-        if let before = candidacy.actingBefore, before.holder != settings.name {
+        if let before = candidacy.activeBefore, before.holder != settings.name {
             effects.append(.standBy(holder: before.holder))
             return
         }
-        standing = .takingOver
+        role = .takingOver
         let taken =
             candidacy.isFounding
-            ? rise.founded(in: term.next()) : rise.passed(from: term, to: term.next())
+            ? formatUpgrade.founded(in: term.next())
+            : formatUpgrade.passed(from: term, to: term.next())
         term = term.next()
         var transaction = MetadataTransaction()
-        transaction.changes = rise.changes(to: taken, version: settings.version)
-        rise = taken
+        transaction.changes = formatUpgrade.changes(to: taken, version: settings.version)
+        formatUpgrade = taken
         transaction.comparisons = [
             .init(key: StoreKey.term, modRevision: termRevision),
-            .init(key: StoreKey.acting, modRevision: candidacy.actingBefore?.revision ?? .none),
+            .init(
+                key: StoreKey.activeController,
+                modRevision: candidacy.activeBefore?.revision ?? .none),
         ]
         if candidacy.isFounding {
             transaction.comparisons.append(.init(key: StoreKey.cluster, modRevision: .none))
@@ -54,13 +57,15 @@ extension Controller {
             $0.write(settings.name)
         }
         transaction.changes.append(
-            .put(key: StoreKey.acting, value: Bytes(settings.name.utf8), lease: candidacy.lease))
+            .put(
+                key: StoreKey.activeController, value: Bytes(settings.name.utf8),
+                lease: candidacy.lease))
         outbox.store(
             transaction, then: .takenOver, decision: log.newest, into: &effects)
     }
 
     mutating func tookOver(now: Instant, into effects: inout ControllerEffects) {
-        standing = .acting(since: now)
+        role = .active(since: now)
         termRevision = revision
         outbox.beginMap(term: term)
         for group in groups.elements {
@@ -75,7 +80,7 @@ extension Controller {
         for objection in ignoredSettings {
             decide(objection, event: .plain(.settingIgnored), now: now, into: &effects)
         }
-        effects.append(.acting(term))
+        effects.append(.active(term))
         decide(
             "became the active controller in term \(term) for cluster \(hex(cluster)): "
                 + "\(settings.name)",
@@ -84,7 +89,7 @@ extension Controller {
     }
 
     mutating func resign(_ error: DatabaseError, into effects: inout ControllerEffects) {
-        standing = .resigned
+        role = .resigned
         let waiters =
             tables.procedures.elements.flatMap { $0.waiters + $0.dropWaiters }
             + tables.parked.map(\.waiter) + tables.lingering.waiters
@@ -93,8 +98,8 @@ extension Controller {
         }
         flushes.abandon(notActing, &outbox)
         outbox.dismiss(waiters.map(\.request), requests, notActing, into: &effects)
-        for request in desk.requests {
-            effects.append(.securityAnswer(request, .failure(notActing)))
+        for request in securityWork.requests {
+            effects.append(.securityResponse(request, .failure(notActing)))
         }
         effects.append(.resign(error))
     }

@@ -9,7 +9,7 @@ extension Controller {
         _ transaction: MetadataTransaction, then continuation: Outbox.Continuation,
         into effects: inout ControllerEffects
     ) {
-        precondition(isActing)
+        precondition(isActive)
         var fenced = transaction
         log.write(into: &fenced)
         fenced.comparisons.append(.init(key: StoreKey.term, modRevision: termRevision))
@@ -21,7 +21,7 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         let (continuation, decision) = outbox.stored(ticket)
-        log.noteStored(decision)
+        log.recordStored(decision)
         self.revision = max(self.revision, revision)
         switch continuation {
         case .takenOver: tookOver(now: now, into: &effects)
@@ -33,30 +33,30 @@ extension Controller {
         case .operation(let change): operationStored(change, now: now, into: &effects)
         case .released(let node, let request, let operation):
             nodes.update(node) { $0.isHeld = false }
-            outbox.answer(request, .success(operation))
+            outbox.respond(request, .success(operation))
         case .configured(let settings, let request):
             configurationStored(settings, request, into: &effects)
         case .api(let tokens, let request):
             api.tokens.didStore(tokens)
-            outbox.answer(request, .success(.none))
+            outbox.respond(request, .success(.none))
         case .quotas(let stored, let request):
             quotas.didStore(stored)
-            outbox.answer(request, .success(.none))
-        case .answer(let request): outbox.answer(request, .success(.none))
+            outbox.respond(request, .success(.none))
+        case .response(let request): outbox.respond(request, .success(.none))
         case .nodeChanged(let change, let request): nodeChanged(change, request, into: &effects)
         case .dissolved(let group, let replicas, let leader):
             dissolved(group, replicas, leader: leader, now: now)
-        case .levelRise(let next, let request):
+        case .formatUpgrade(let next, let request):
             formatUpgradeStored(next, request, now: now, into: &effects)
         case .security: securityStored(now: now, into: &effects)
-        case .substitutes(let group, let changed, let retired):
+        case .hintReplicas(let group, let changed, let retired):
             takeOver(placementsOf: group, now: now)
             keep(changed)
-            if let retired { leftovers.keep(retired) }
+            if let retired { pendingDeletions.keep(retired) }
         case .numbered(let number, let request): effects.append(.number(request, number))
         case .letGo(let replicas, let request):
-            for replica in replicas { leftovers.keep(replica) }
-            outbox.answer(request, .success(.none))
+            for replica in replicas { pendingDeletions.keep(replica) }
+            outbox.respond(request, .success(.none))
         case .nothing: break
         }
     }

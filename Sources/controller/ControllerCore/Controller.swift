@@ -11,7 +11,7 @@ import ShardCore
 /// because another one is active or the store is unavailable.
 public struct Controller: Sendable {
     public let settings: ControllerSettings
-    var standing: Standing
+    var role: Phase
     /// The cluster's ID, which was chosen at random when the cluster was created.
     public internal(set) var cluster: UInt64
     /// The term in which this controller is active.
@@ -26,8 +26,8 @@ public struct Controller: Sendable {
     /// After a metadata restore, node IDs below this one may have been issued by metadata that was lost.
     let issuedBelow: NodeID
     /// The stored state of the upgrade to the next format version.
-    public internal(set) var rise: FormatUpgrade
-    var isRiseOnItsWay = false
+    public internal(set) var formatUpgrade: FormatUpgrade
+    var isUpgradePending = false
     /// The controllers and routers, as the runtime last reported them.
     var otherDaemons: [FormatUpgrade.Daemon] = []
     /// When the format versions were last checked, also as wall clock time in milliseconds since 1970.
@@ -49,17 +49,17 @@ public struct Controller: Sendable {
     var operations: Operations
     var formations = GroupFormations()
     var flushes = DatabaseFlushes()
-    public internal(set) var leftovers: PendingDeletions
+    public internal(set) var pendingDeletions: PendingDeletions
     public internal(set) var dataBackup = DataBackup()
     public internal(set) var restoreSources = RestoreSources()
     public internal(set) var security: Security
-    var desk = PendingSecurityWork()
+    var securityWork = PendingSecurityWork()
     public internal(set) var quotas: Quotas
     public internal(set) var routers: RouterMembers
     public internal(set) var api: APIState
     var pendingAdmissions: PendingAdmissions
     var log: DecisionLog
-    var chronicle: EventDebouncer
+    var eventDebouncer: EventDebouncer
     /// The wall clock as the runtime last reported it.
     var clock: (at: Instant, milliseconds: UInt64)?
     /// `runtime` has the stored settings, and `configured` also the changes that are not durable yet.
@@ -101,28 +101,29 @@ public struct Controller: Sendable {
         self.settings = settings
         runtime = RuntimeSettings(settings)
         configured = runtime
-        standing = .candidate(
+        role = .candidate(
             Candidacy(
-                lease: lease, isFounding: durable.cluster == 0, actingBefore: durable.acting))
+                lease: lease, isFounding: durable.cluster == 0,
+                activeBefore: durable.activeController))
         cluster = durable.cluster == 0 ? clusterCandidate : durable.cluster
         term = durable.term
         termRevision = durable.termRevision
         ids = durable.ids
         issuedBelow = durable.issuedBelow
         restoredAt = durable.restoredAt
-        rise = durable.rise
+        formatUpgrade = durable.formatUpgrade
         revision = snapshot.revision
         shards = Shards(standby, durable.shards)
         tables = Tables(durable.tables, &shards)
         operations = Operations(durable.operations, next: durable.nextOperation, now: now)
-        leftovers = PendingDeletions(durable.retired, durable.former)
+        pendingDeletions = PendingDeletions(durable.retired, durable.former)
         security = durable.security
         api = APIState(durable)
         quotas = Quotas(durable.quotas)
         routers = RouterMembers(durable.routers)
         pendingAdmissions = PendingAdmissions(durable.admissions)
         log = DecisionLog(durable.decisions, durable.auditHead)
-        chronicle = EventDebouncer(durable.decisions)
+        eventDebouncer = EventDebouncer(durable.decisions)
         maintenances = StoredMaintenances(durable)
         cleanStops = NodeTimers(durable.stops, now: now, key: StoreKey.stop)
         for node in durable.nodes { nodes.add(node, now: now) }
@@ -157,11 +158,11 @@ public struct Controller: Sendable {
     ) {
         if hasResigned {
             switch event {
-            case .tableRequest(let request, _): effects.append(.answer(request, notActing))
+            case .tableRequest(let request, _): effects.append(.response(request, notActing))
             case .operationRequest(let request, _):
-                effects.append(.operationAnswer(request, .failure(notActing)))
+                effects.append(.operationResponse(request, .failure(notActing)))
             case .certificateRequest(let request, _), .securityRequest(let request, _):
-                effects.append(.securityAnswer(request, .failure(notActing)))
+                effects.append(.securityResponse(request, .failure(notActing)))
             default: break
             }
             return
@@ -169,7 +170,7 @@ public struct Controller: Sendable {
         stepTime = now
         switch event {
         case .start: takeOver(into: &effects)
-        case .tick: if isActing { tick(now: now, into: &effects) }
+        case .tick: if isActive { tick(now: now, into: &effects) }
         case .stored(let ticket, let revision):
             stored(ticket, at: revision, now: now, into: &effects)
         case .storeFailed(_, let error): return resign(error, into: &effects)
@@ -185,7 +186,7 @@ public struct Controller: Sendable {
         case .unreachable(let connection, let node):
             observeUnreachable(node, by: connection, now: now, into: &effects)
         case .clientHeat(let clients): observe(clients)
-        case .nodeStops(let connection): noteShutdown(on: connection, now: now, into: &effects)
+        case .nodeStops(let connection): recordShutdown(on: connection, now: now, into: &effects)
         case .connectionClosed(let connection): closed(connection, now: now, into: &effects)
         case .tableRequest(let request, let body):
             handle(request, body, now: now, into: &effects)
@@ -206,7 +207,7 @@ public struct Controller: Sendable {
         case .clock(let milliseconds):
             if clock == nil { resumeMaintenances(at: milliseconds, now: now) }
             clock = (now, milliseconds)
-            tellHeat(at: milliseconds, now: now, into: &effects)
+            sendHeat(at: milliseconds, now: now, into: &effects)
         case .certificateRequest(let request, let body):
             handle(request, .certify(body), now: now, into: &effects)
         case .securityRequest(let request, let body):
@@ -222,8 +223,8 @@ public struct Controller: Sendable {
     // MARK: The end of a step
 
     private mutating func flush(now: Instant, into effects: inout ControllerEffects) {
-        if case .candidate = standing { return }
-        for table in tables.takeWoken() { pump(table, now: now, into: &effects) }
+        if case .candidate = role { return }
+        for table in tables.takeWoken() { advance(table, now: now, into: &effects) }
         for operation in operations.takeWoken() {
             advanceOperation(operation, now: now, into: &effects)
         }
@@ -257,11 +258,11 @@ public struct Controller: Sendable {
         for procedure in tables.procedures.elements where procedure.phase.isTelling {
             tables.wake(procedure.table.id)
         }
-        tellOwners(now: now)
+        notifyOwners(now: now)
         expireWaiters(now: now)
         advanceFlushes(now: now)
         retryParked(now: now, into: &effects)
-        tellLeaders(now: now, into: &effects)
+        notifyLeaders(now: now, into: &effects)
         if now >= upkeepAt {
             upkeepAt = now + settings.commandTimeout
             for request in leaderTransfers.expire(now: now) { outbox.forget(request.command) }
@@ -272,7 +273,7 @@ public struct Controller: Sendable {
         for operation in operations.open {
             advanceOperation(operation.record.id, now: now, into: &effects)
         }
-        assignDuties(now: now, into: &effects)
+        assignUploads(now: now, into: &effects)
         sweepRetired(now: now, into: &effects)
         releaseFormerShards(now: now, into: &effects)
     }

@@ -8,7 +8,7 @@ public enum ControllerEffect: Hashable, Sendable {
     /// Make this durable and answer `.stored` or `.storeFailed` with the ticket.
     case store(MetadataTransaction, StoreTicket)
     /// This controller is active from now on, in this term.
-    case acting(Term)
+    case active(Term)
     /// Another controller holds the lease: try again with a new snapshot once it is gone.
     case standBy(holder: String)
     /// This controller must stop being active and start over.
@@ -22,11 +22,11 @@ public enum ControllerEffect: Hashable, Sendable {
     /// Send the update to every subscriber of the cluster map.
     case publish(MapUpdate)
     /// The answer to a table request; nil is success.
-    case answer(RequestID, DatabaseError?)
+    case response(RequestID, DatabaseError?)
     /// The answer to `TableRequest.number`.
     case number(RequestID, NodeID)
     /// The answer to an operation request: the operation that is stored and under way.
-    case operationAnswer(RequestID, Result<OperationID, DatabaseError>)
+    case operationResponse(RequestID, Result<OperationID, DatabaseError>)
     /// Store everything, and a snapshot of it, in the backup of the metadata; `.backupEnded` follows.
     case backUp(OperationID)
     /// Read every object of the backup; `.backupEnded` follows.
@@ -37,11 +37,11 @@ public enum ControllerEffect: Hashable, Sendable {
     case verifyData(OperationID)
     case verifyNoMore(OperationID)
     /// Announce the cluster format version again, whether a newer one is being finalized, and `copy.rate`.
-    case levels
+    case formatVersions
     /// Send the cluster's new security state to every daemon.
     case security(SecurityState)
     /// The certificate to sign, or nil if the request was for another security change.
-    case securityAnswer(RequestID, Result<CertificateGrant?, DatabaseError>)
+    case securityResponse(RequestID, Result<CertificateGrant?, DatabaseError>)
     /// The load of the current minute so far, for the load history. Emitted four times a minute.
     case heat(HeatCount)
     /// For the log: what was decided and on which grounds.

@@ -75,7 +75,7 @@ public enum ControllerEvent: Sendable {
     case routers(RouterEvent)
     /// The wall clock in milliseconds since 1970, for records that operators read. Once a second.
     case clock(UInt64)
-    /// This event and the next are answered by `.securityAnswer`.
+    /// This event and the next are answered by `.securityResponse`.
     case certificateRequest(RequestID, CertificateRequest)
     case securityRequest(RequestID, SecurityRequest)
     /// The security status of all daemons. Sent twice a second.

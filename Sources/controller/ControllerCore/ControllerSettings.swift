@@ -22,7 +22,7 @@ public struct ControllerSettings: Hashable, Sendable {
     /// A degraded node recovers after good reports for this long, or longer after relapses.
     public var wellAfter: Nanoseconds = .seconds(10)
     /// Replicas on a node or disk that stays degraded for this long are replaced.
-    public var illAfter: Nanoseconds = .seconds(30)
+    public var degradedAfter: Nanoseconds = .seconds(30)
     /// Whether nodes are compared with their peers, and put on probation when they keep failing.
     public var detectsGrayFailures = true
     /// A leader on a degraded disk is asked again to transfer leadership after this time, which

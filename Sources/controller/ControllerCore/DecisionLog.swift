@@ -43,7 +43,7 @@ struct DecisionLog: Sendable {
         if check.verdict != .pending { verdicts[check.verdict, default: 0] += 1 }
     }
 
-    mutating func noteStored(_ number: UInt64) { storedNumber = max(storedNumber, number) }
+    mutating func recordStored(_ number: UInt64) { storedNumber = max(storedNumber, number) }
 
     /// Adds the new decisions to the transaction.
     mutating func write(into transaction: inout MetadataTransaction) {
@@ -64,7 +64,7 @@ struct DecisionLog: Sendable {
     mutating func audit(
         _ entry: AuditEntry, countMax: UInt64, in transaction: inout MetadataTransaction
     ) {
-        precondition(entry.number == auditHead.next && entry.previous == auditHead.seal)
+        precondition(entry.number == auditHead.next && entry.previous == auditHead.chainHash)
         transaction.audit(entry, behind: &auditHead)
         while auditHead.next - auditHead.first > countMax {
             transaction.changes.append(.delete(key: StoreKey.audit(auditHead.first)))

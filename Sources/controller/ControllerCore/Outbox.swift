@@ -22,12 +22,12 @@ struct Outbox: Sendable {
         case api([APIToken], RequestID)
         case quotas([Quota], RequestID)
         /// The request has succeeded, and nothing else is to be done.
-        case answer(RequestID)
+        case response(RequestID)
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
-        case levelRise(FormatUpgrade, RequestID?)
+        case formatUpgrade(FormatUpgrade, RequestID?)
         /// A quorum group has new hint replicas, with these owner records and retired replica.
-        case substitutes(GroupRecord, [OwnerRecord], RetiredReplica?)
+        case hintReplicas(GroupRecord, [OwnerRecord], RetiredReplica?)
         /// A number for a router's clock has been allocated.
         case numbered(NodeID, RequestID)
         /// Retired replicas that may now be deleted.
@@ -41,10 +41,10 @@ struct Outbox: Sendable {
             switch self {
             case .released(_, let request, _), .configured(_, let request): request
             case .letGo(_, let request), .quotas(_, let request), .api(_, let request): request
-            case .answer(let request): request
-            case .nodeChanged(_, let request), .levelRise(_, let request): request
+            case .response(let request): request
+            case .nodeChanged(_, let request), .formatUpgrade(_, let request): request
             case .takenOver, .admission, .groupsFormed, .groupChanged, .dissolved, .numbered,
-                .substitutes:
+                .hintReplicas:
                 nil
             case .nominated, .table, .operation, .security, .nothing: nil
             }
@@ -85,9 +85,11 @@ struct Outbox: Sendable {
     private var changes: [MapChange] = []
     private var nominations: [(group: GroupID, nomination: Nomination)] = []
     private var commands = SortedRecords<NodeID, (node: NodeID, list: [NodeCommand])>()
-    private var duties = SortedRecords<NodeID, (all: [BackupDuty], interval: Nanoseconds?)>()
-    private var answers: [(RequestID, DatabaseError?)] = []
-    private var operationAnswers: [(RequestID, Result<OperationID, DatabaseError>)] = []
+    private var assignments = SortedRecords<
+        NodeID, (all: [UploadAssignment], interval: Nanoseconds?)
+    >()
+    private var responses: [(RequestID, DatabaseError?)] = []
+    private var operationResponses: [(RequestID, Result<OperationID, DatabaseError>)] = []
 
     // MARK: Transactions
 
@@ -129,19 +131,19 @@ struct Outbox: Sendable {
         commandsIssued += 1
         let command = NodeCommand(id: commandsIssued, action: action)
         targets[command.id] = target
-        answer(heartbeatOf: node)
+        respond(heartbeatOf: node)
         commands.update(node) { $0.list.append(command) }
         return command.id
     }
 
     /// Sends a node all its upload assignments with this step's batch.
-    mutating func tell(_ all: [BackupDuty], interval: Nanoseconds?, to node: NodeID) {
-        duties.set((all, interval), for: node)
-        answer(heartbeatOf: node)
+    mutating func notify(_ all: [UploadAssignment], interval: Nanoseconds?, to node: NodeID) {
+        assignments.set((all, interval), for: node)
+        respond(heartbeatOf: node)
     }
 
     /// Every heartbeat is answered, if only with its sequence.
-    mutating func answer(heartbeatOf node: NodeID) {
+    mutating func respond(heartbeatOf node: NodeID) {
         if commands[node] == nil { commands.set((node, []), for: node) }
     }
 
@@ -168,12 +170,12 @@ struct Outbox: Sendable {
 
     mutating func publish(_ change: MapChange) { changes.append(change) }
 
-    mutating func answer(_ request: RequestID, _ error: DatabaseError?) {
-        answers.append((request, error))
+    mutating func respond(_ request: RequestID, _ error: DatabaseError?) {
+        responses.append((request, error))
     }
 
-    mutating func answer(_ request: RequestID, _ result: Result<OperationID, DatabaseError>) {
-        operationAnswers.append((request, result))
+    mutating func respond(_ request: RequestID, _ result: Result<OperationID, DatabaseError>) {
+        operationResponses.append((request, result))
     }
 
     // MARK: The end of a step
@@ -191,17 +193,18 @@ struct Outbox: Sendable {
                         connection,
                         NodeCommands(
                             controllerTerm: term, sequence: node.sequence, commands: list,
-                            duties: duties[id]?.all, uploadInterval: duties[id]?.interval)))
+                            assignments: assignments[id]?.all,
+                            uploadInterval: assignments[id]?.interval)))
             }
             commands = SortedRecords()
-            duties = SortedRecords()
+            assignments = SortedRecords()
         }
-        for (request, error) in answers { effects.append(.answer(request, error)) }
-        answers.removeAll()
-        for (request, result) in operationAnswers {
-            effects.append(.operationAnswer(request, result))
+        for (request, error) in responses { effects.append(.response(request, error)) }
+        responses.removeAll()
+        for (request, result) in operationResponses {
+            effects.append(.operationResponse(request, result))
         }
-        operationAnswers.removeAll()
+        operationResponses.removeAll()
     }
 
     /// Responds to every pending request, whether it waits for a table, an operation or the store,
@@ -210,14 +213,14 @@ struct Outbox: Sendable {
         _ tableRequests: [RequestID], _ operationRequests: [RequestID], _ error: DatabaseError,
         into effects: inout ControllerEffects
     ) {
-        for request in tableRequests { effects.append(.answer(request, error)) }
-        for (request, known) in answers { effects.append(.answer(request, known ?? error)) }
+        for request in tableRequests { effects.append(.response(request, error)) }
+        for (request, known) in responses { effects.append(.response(request, known ?? error)) }
         for case .numbered(_, let request) in continuations.map(\.continuation) {
-            effects.append(.answer(request, error))
+            effects.append(.response(request, error))
         }
         let stored = continuations.compactMap(\.continuation.request)
-        for request in operationRequests + stored + operationAnswers.map(\.0) {
-            effects.append(.operationAnswer(request, .failure(error)))
+        for request in operationRequests + stored + operationResponses.map(\.0) {
+            effects.append(.operationResponse(request, .failure(error)))
         }
     }
 }

@@ -299,7 +299,7 @@ final class ControllerServer: LoopService {
     private func perform(_ effect: ControllerEffect) {
         switch effect {
         case .store(let transaction, let ticket): election.commit(transaction, ticket)
-        case .acting(let term): didBecomeActive(in: term)
+        case .active(let term): didBecomeActive(in: term)
         case .standBy(let holder):
             election.resigned(
                 DatabaseError(.fenced, "\(holder) holds the active controller's lease"))
@@ -312,18 +312,19 @@ final class ControllerServer: LoopService {
                 sessions[connection]?.connection.send(.nodeCommands) { piece.encode(into: &$0) }
             }
         case .publish(let update): maps.publish(update)
-        case .answer(let request, let error): requests.respond(to: request, error)
+        case .response(let request, let error): requests.respond(to: request, error)
         case .number(let request, let number): requests.respond(to: request, number: number)
-        case .operationAnswer(let request, let result):
+        case .operationResponse(let request, let result):
             requests.respond(to: request, operation: result)
         case .backUp(let id): backups.backUpMetadata(id)
         case .verifyBackup(let id): backups.verifyMetadata(id)
         case .verifyNoMore(let id): backups.cancelVerification(id)
         case .storeCatalogue(let id): backups.storeCatalogue(id)
         case .verifyData(let id): backups.verifyData(id)
-        case .levels: upgrades.announce()
+        case .formatVersions: upgrades.announce()
         case .security(let state): security.distribute(state)
-        case .securityAnswer(let request, let result): requests.respond(to: request, grant: result)
+        case .securityResponse(let request, let result):
+            requests.respond(to: request, grant: result)
         case .heat(let count): heat.record(count)
         case .decided(let text):
             // The text may quote a hot key or a shard boundary.

@@ -45,8 +45,8 @@ extension SimulatedFleet {
         var pairs: [(one: NodeID, other: NodeID, group: GroupID)] = []
         for group in groups {
             let nodes = group.nodes.sorted()
-            for (place, one) in nodes.enumerated() {
-                for other in nodes[(place + 1)...] { pairs.append((one, other, group.id)) }
+            for (index, one) in nodes.enumerated() {
+                for other in nodes[(index + 1)...] { pairs.append((one, other, group.id)) }
             }
         }
         pairs.sort { ($0.one, $0.other, $0.group) < ($1.one, $1.other, $1.group) }

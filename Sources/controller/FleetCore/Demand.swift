@@ -184,13 +184,13 @@ enum Keys {
         }
         // Half the sum of both, as fractions with 256 as the base and one digit more than they have.
         let count = max(low.count, high.count) + 1
-        func digit(_ key: Bytes, _ place: Int) -> Int { place < key.count ? Int(key[place]) : 0 }
+        func digit(_ key: Bytes, _ index: Int) -> Int { index < key.count ? Int(key[index]) : 0 }
         var sum = (0..<count).map { digit(low, $0) + digit(high, $0) }
         var carry = 0
-        for place in sum.indices.reversed() {
-            sum[place] += carry
-            carry = sum[place] >> 8
-            sum[place] &= 0xFF
+        for index in sum.indices.reversed() {
+            sum[index] += carry
+            carry = sum[index] >> 8
+            sum[index] &= 0xFF
         }
         var middle: Bytes = []
         for value in sum {

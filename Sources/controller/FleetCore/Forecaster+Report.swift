@@ -10,17 +10,17 @@ extension Forecaster {
     /// Returns each node's figures by index, with nil for nodes that are not running.
     mutating func figures() -> [Forecast.Figures?] {
         var figures: [Forecast.Figures?] = []
-        for place in fleet.nodes.indices { figures.append(fleet.model.figures(of: place)) }
+        for index in fleet.nodes.indices { figures.append(fleet.model.figures(of: index)) }
         return figures
     }
 
     func nodes(
         before: [Forecast.Figures?], after: [Forecast.Figures?]
     ) -> [Forecast.Node] {
-        fleet.nodes.indices.compactMap { place in
-            let node = fleet.nodes[place]
-            let isNew = place >= before.count
-            let (old, new) = (isNew ? nil : before[place], after[place])
+        fleet.nodes.indices.compactMap { index in
+            let node = fleet.nodes[index]
+            let isNew = index >= before.count
+            let (old, new) = (isNew ? nil : before[index], after[index])
             // Skip nodes that were already gone.
             guard old != nil || new != nil else { return nil }
             let state =
@@ -50,7 +50,7 @@ extension Forecaster {
         let controller = fleet.controller
         var events: [Forecast.Event] = []
         // The index of each operation's event. For look-up only.
-        var places: [OperationID: Int] = [:]
+        var indexes: [OperationID: Int] = [:]
         var beginnings: [String] = []
         let decisions = decisions(since: start)
         for decision in decisions {
@@ -58,12 +58,12 @@ extension Forecaster {
             if let parent = controller.storedOperation(id)?.record.parent, parent != .none {
                 id = parent
             }
-            if id != .none, let place = places[id] {
-                events[place].until = decision.at
-                events[place].text = "\(beginnings[place]); \(decision.text)"
+            if id != .none, let index = indexes[id] {
+                events[index].until = decision.at
+                events[index].text = "\(beginnings[index]); \(decision.text)"
                 continue
             }
-            if id != .none { places[id] = events.count }
+            if id != .none { indexes[id] = events.count }
             beginnings.append(decision.text)
             events.append(
                 Forecast.Event(
@@ -151,19 +151,19 @@ extension Forecaster {
 }
 
 extension Fleet {
-    mutating func figures(of place: Int) -> Forecast.Figures? {
-        guard nodes[place].isRunning else { return nil }
-        let held = nodes[place].replicas
-        let led = nodes[place].leads
+    mutating func figures(of index: Int) -> Forecast.Figures? {
+        guard nodes[index].isRunning else { return nil }
+        let held = nodes[index].replicas
+        let led = nodes[index].leads
         var bytes: UInt64 = 0
         for one in held { bytes += self.bytes(of: one) }
         var systems: [UInt64] = []
         // A file system counts once, however many directories are on it.
-        let disks = disks(of: place).filter { disk in
+        let disks = disks(of: index).filter { disk in
             defer { systems.append(disk.fileSystem) }
             return disk.fileSystem == 0 || !systems.contains(disk.fileSystem)
         }
-        let load = traffic?.load(of: nodes[place].id, leading: led)
+        let load = traffic?.load(of: nodes[index].id, leading: led)
         return Forecast.Figures(
             replicas: held.count, leaders: led.count,
             operations: load?.groups.reduce(0) { $0 + $1.operations } ?? 0,

@@ -46,7 +46,7 @@ public struct Forecaster {
 
     /// Throws `.invalidRequest` or `.refused` if the question does not fit the cluster, and
     /// `.newer` if a later release wrote its metadata.
-    public static func answer(
+    public static func response(
         _ question: Question, about copy: ClusterCopy, _ controllers: ControllerCensus
     ) throws(DatabaseError) -> Forecast {
         try question.check()
@@ -146,16 +146,16 @@ public struct Forecaster {
         for setting in question.settings {
             try fleet.ask(.configure(name: setting.name, value: setting.value))
         }
-        for name in question.full { fleet.model.nodes[try place(of: name)].isFull = true }
+        for name in question.full { fleet.model.nodes[try position(of: name)].isFull = true }
         for number in 0..<question.added { addNode(number + 1) }
         growing = (try resolve(question.load), try resolve(question.data))
         grow()
         if let away = question.away { returnsAt = begunAt + .seconds(away) }
         let left = controllers.live.count { !question.controllers.contains($0) }
         let canAct = question.controllers.isEmpty || left >= controllers.needed
-        fleet.isControlled = canAct && !question.controllers.contains(controllers.acting)
+        fleet.isControlled = canAct && !question.controllers.contains(controllers.activeController)
         var dying: [Int] = []
-        for name in question.nodes { dying.append(try place(of: name)) }
+        for name in question.nodes { dying.append(try position(of: name)) }
         fleet.kill(dying)
         guard !fleet.isControlled, canAct else { return }
         let end = fleet.now + Self.takeOver
@@ -173,8 +173,8 @@ public struct Forecaster {
     private mutating func comeBack() {
         guard fleet.now >= returnsAt else { return }
         returnsAt = .distantFuture
-        for place in fleet.nodes.indices where question.nodes.contains(fleet.nodes[place].name) {
-            fleet.revive(place)
+        for index in fleet.nodes.indices where question.nodes.contains(fleet.nodes[index].name) {
+            fleet.revive(index)
         }
         if !fleet.isControlled { restartController() }
     }
@@ -193,7 +193,7 @@ public struct Forecaster {
                 return
                     "the simulation stopped at its work limit; shorten the period with --until"
             }
-            noteHappenings()
+            recordHappenings()
             let rest = fleet.now - happenedAt
             if question.seconds == nil, rest >= quiet, fleet.model.copiesEnd.isEmpty,
                 returnsAt == .distantFuture
@@ -217,7 +217,7 @@ public struct Forecaster {
     }
 
     /// Shortens the steps again after an event.
-    private mutating func noteHappenings() {
+    private mutating func recordHappenings() {
         let marks = [
             fleet.controller.storedDecisions.last?.number ?? 0, fleet.controller.leaderChangeCount,
             UInt64(fleet.model.copiesEnd.count), UInt64(fleet.model.elections.count),
@@ -291,11 +291,11 @@ public struct Forecaster {
         return table.id
     }
 
-    private func place(of name: String) throws(DatabaseError) -> Int {
-        guard let place = fleet.nodes.firstIndex(where: { $0.name == name }) else {
+    private func position(of name: String) throws(DatabaseError) -> Int {
+        guard let index = fleet.nodes.firstIndex(where: { $0.name == name }) else {
             throw DatabaseError(.refused, "there is no node named \(name)")
         }
-        return place
+        return index
     }
 
     /// Adds a node like the existing ones, in the zone that has the fewest.
@@ -313,10 +313,10 @@ public struct Forecaster {
                 path: disk.path, state: .healthy, fileSystem: disk.fileSystem,
                 totalBytes: disk.totalBytes, freeBytes: disk.totalBytes, dataBytes: 0)
         }
-        let place = fleet.add(
+        let index = fleet.add(
             name: name, zone: zone ?? "", isSpare: false, rpcAddress: "\(name):7400",
             disks: disks)
-        fleet.register(place)
+        fleet.register(index)
     }
 }
 

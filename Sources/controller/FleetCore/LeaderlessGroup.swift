@@ -27,11 +27,12 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
     /// The number of owners that its tables require.
     public var copies: Int
 
-    public init(id: UInt32, tables: [Table], owners: [String], substitutes: [String], copies: Int) {
+    public init(id: UInt32, tables: [Table], owners: [String], hintReplicas: [String], copies: Int)
+    {
         self.id = id
         self.tables = tables
         self.owners = owners
-        self.substitutes = substitutes
+        self.substitutes = hintReplicas
         self.copies = copies
     }
 
@@ -91,8 +92,8 @@ extension Forecast {
         }
         for node in single.keys.sorted() {
             let stopped = single[node] ?? []
-            if let place = dangers.firstIndex(where: { $0.zone == nil && $0.nodes == [node] }) {
-                dangers[place].groups = (dangers[place].groups + stopped).sorted()
+            if let index = dangers.firstIndex(where: { $0.zone == nil && $0.nodes == [node] }) {
+                dangers[index].groups = (dangers[index].groups + stopped).sorted()
             } else {
                 dangers.append(Danger(zone: nil, nodes: [node], groups: stopped))
             }

@@ -74,7 +74,7 @@ public struct Question: Hashable, Sendable, Codable {
 /// The controllers of a cluster, as needed to decide whether one can stay active.
 public struct ControllerCensus: Hashable, Sendable {
     public var names: [String]
-    public var acting: String
+    public var activeController: String
     /// The controllers that respond.
     public var live: [String]
     /// The number of controllers that must remain for one to be active.
@@ -83,11 +83,11 @@ public struct ControllerCensus: Hashable, Sendable {
     public var leaderless: [LeaderlessGroup]
 
     public init(
-        names: [String], acting: String, live: [String], needed: Int,
+        names: [String], activeController: String, live: [String], needed: Int,
         leaderless: [LeaderlessGroup] = []
     ) {
         self.names = names
-        self.acting = acting
+        self.activeController = activeController
         self.live = live
         self.needed = needed
         self.leaderless = leaderless

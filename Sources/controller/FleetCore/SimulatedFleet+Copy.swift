@@ -19,11 +19,11 @@ extension SimulatedFleet {
                         path: "disk-\($0)", state: .healthy, totalBytes: 0, freeBytes: 0,
                         dataBytes: 0)
                 }
-            let place = add(
+            let index = add(
                 name: record.name, zone: record.zone, isSpare: record.isSpare,
                 rpcAddress: record.rpcAddress, adminAddress: record.adminAddress, disks: disks)
-            model.admit(place, as: record.id, cluster: controller.cluster)
-            if words[record.id] == nil { model.stop(place) }
+            model.admit(index, as: record.id, cluster: controller.cluster)
+            if words[record.id] == nil { model.stop(index) }
         }
         model.traffic = Traffic(controller.shards.elements, copy.members.map(\.heartbeat))
         for status in controller.groups.elements { take(status.record, words) }
@@ -48,25 +48,25 @@ extension SimulatedFleet {
         }
         let coming = bringing?.new
         var leader: (node: Int, replica: ReplicaID)?
-        for place in record.placements + (coming.map { [$0] } ?? []) {
-            guard let node = model.indexOfNode[place.node] else { continue }
-            let report = words[place.node]?.replicas.first { $0.replica == place.replica }
+        for placement in record.placements + (coming.map { [$0] } ?? []) {
+            guard let node = model.indexOfNode[placement.node] else { continue }
+            let report = words[placement.node]?.replicas.first { $0.replica == placement.replica }
             // A failed replica does not exist. A stopped node returns with its data, and a new
             // replica is reported with the next heartbeat.
             guard
                 report.map({ $0.state != .failed })
-                    ?? (!model.nodes[node].isRunning || place == coming)
+                    ?? (!model.nodes[node].isRunning || placement == coming)
             else { continue }
             // A replica that is rebuilt on the same node takes the place of the lost one.
-            if let lost = model.nodes[node].replica(of: record.id), lost.id != place.replica {
+            if let lost = model.nodes[node].replica(of: record.id), lost.id != placement.replica {
                 model.nodes[node].remove(lost.id)
             }
             try? model.nodes[node].create(
-                SimulatedReplica(place.replica, of: record, disk: place.disk))
+                SimulatedReplica(placement.replica, of: record, disk: placement.disk))
             guard let report else { continue }
             group.term = max(group.term, report.term)
             group.index = max(group.index, report.lastIndex)
-            if report.role == .leader, report.isServing { leader = (node, place.replica) }
+            if report.role == .leader, report.isServing { leader = (node, placement.replica) }
             for member in report.members where member.replica == coming?.replica {
                 guard let coming, member.role == .learner else { continue }
                 let bytes = model.traffic?.bytes(of: record.id) ?? 0
@@ -100,7 +100,7 @@ extension SimulatedFleet {
     /// Starts a controller that takes over from the copy's and hears all running nodes. The
     /// simulated time then equals that of the copy.
     mutating func begin() {
-        tellClock()
+        sendClock()
         step("start", .start)
         rejoin()
         let end = now + Self.settling(controller.settings)

@@ -6,56 +6,56 @@ import ShardCore
 
 extension SimulatedFleet {
     /// The node's process dies: its connections break.
-    public mutating func kill(_ place: Int) { kill([place]) }
+    public mutating func kill(_ index: Int) { kill([index]) }
 
     /// Kills several nodes at the same instant.
-    mutating func kill(_ places: [Int]) {
-        let dying = places.filter { model.nodes[$0].isRunning }
-        for place in dying { model.stop(place) }
+    mutating func kill(_ indexes: [Int]) {
+        let dying = indexes.filter { model.nodes[$0].isRunning }
+        for index in dying { model.stop(index) }
         for replica in dying.flatMap({ model.nodes[$0].replicas }) {
             model.checkQuorum(replica.group)
             if !isControlled { model.campaign(replica.group) }
         }
-        for place in dying {
-            step("a node's connection breaks", .connectionClosed(model.nodes[place].link))
+        for index in dying {
+            step("a node's connection breaks", .connectionClosed(model.nodes[index].link))
         }
     }
 
     /// The node hands over its leaders where it can, announces its shutdown, and exits.
-    public mutating func shutDown(_ place: Int) {
-        guard model.nodes[place].isRunning else { return }
-        for successor in model.nodes[place].leads.compactMap({ model.transferToAnyFollower($0) }) {
+    public mutating func shutDown(_ index: Int) {
+        guard model.nodes[index].isRunning else { return }
+        for successor in model.nodes[index].leads.compactMap({ model.transferToAnyFollower($0) }) {
             beat(successor, "heartbeat of a new leader")
         }
-        step("a node stops", .nodeStops(model.nodes[place].link))
-        kill(place)
+        step("a node stops", .nodeStops(model.nodes[index].link))
+        kill(index)
     }
 
     /// The machine loses power, so nothing closes its connections.
-    public mutating func powerOff(_ place: Int) {
-        model.stop(place)
-        model.checkQuorums(of: place)
+    public mutating func powerOff(_ index: Int) {
+        model.stop(index)
+        model.checkQuorums(of: index)
     }
 
     /// The node keeps running, and reports the failure with its next heartbeat.
-    public mutating func failDisks(_ place: Int) {
-        model.nodes[place].hasFailedDisks = true
-        model.stepDown(node: place)
-        model.checkQuorums(of: place)
+    public mutating func failDisks(_ index: Int) {
+        model.nodes[index].hasFailedDisks = true
+        model.stepDown(node: index)
+        model.checkQuorums(of: index)
     }
 
     /// While a node is cut off, it reaches neither other nodes nor the controller. Its connections stay open.
-    public mutating func setCutOff(_ place: Int, _ isCutOff: Bool) {
-        model.nodes[place].side = isCutOff ? place + 1 : 0
-        model.links.setDown(place, isCutOff, now: now)
-        model.checkQuorums(of: place)
+    public mutating func setCutOff(_ index: Int, _ isCutOff: Bool) {
+        model.nodes[index].side = isCutOff ? index + 1 : 0
+        model.links.setDown(index, isCutOff, now: now)
+        model.checkQuorums(of: index)
     }
 
     /// Restarts the node with all its data.
-    public mutating func revive(_ place: Int) {
-        guard !model.nodes[place].isRunning else { return }
-        connect(place)
-        register(place)
+    public mutating func revive(_ index: Int) {
+        guard !model.nodes[index].isRunning else { return }
+        connect(index)
+        register(index)
     }
 
     /// Outages count from now on, including those of groups that already have no majority.

@@ -30,7 +30,7 @@ public struct SimulatedFleet {
     private var beatenAt = Instant.origin
     /// The wall clock at the origin, in milliseconds since 1970. If nil, the controller gets none.
     private var clockOrigin: UInt64?
-    private var clockToldAt = Instant.origin
+    private var clockSentAt = Instant.origin
 
     /// For look-up only.
     private var placeOfConnection: [ConnectionID: Int] = [:]
@@ -139,10 +139,10 @@ public struct SimulatedFleet {
     }
 
     /// Connects the node as a new process.
-    mutating func connect(_ place: Int) {
+    mutating func connect(_ index: Int) {
         connectionsIssued += 1
-        model.start(place, incarnation: connectionsIssued)
-        placeOfConnection[model.nodes[place].link] = place
+        model.start(index, incarnation: connectionsIssued)
+        placeOfConnection[model.nodes[index].link] = index
     }
 
     /// The current contents of the metadata store.
@@ -164,8 +164,8 @@ public struct SimulatedFleet {
             failure = "the stored controller metadata cannot be read: \(error)"
             return
         }
-        note("reading the store", since: begun)
-        tellClock()
+        record("reading the store", since: begun)
+        sendClock()
         model.traffic?.resendSizes()
         step("first step", .start)
     }
@@ -182,7 +182,7 @@ public struct SimulatedFleet {
             var effects = ControllerEffects()
             let begun = meter?()
             controller.step(next, now: model.now, into: &effects)
-            note(label, since: begun)
+            record(label, since: begun)
             stepCount += 1
             for effect in effects.list { carryOut(effect) }
             switch waiting.first {
@@ -193,35 +193,36 @@ public struct SimulatedFleet {
         }
     }
 
-    private mutating func note(_ label: String, since begun: UInt64?) {
+    private mutating func record(_ label: String, since begun: UInt64?) {
         guard let meter, let begun else { return }
         costs[label, default: []].append(meter() - begun)
     }
 
     public mutating func register() {
-        for place in model.nodes.indices where model.nodes[place].isRunning { register(place) }
+        for index in model.nodes.indices where model.nodes[index].isRunning { register(index) }
     }
 
-    mutating func register(_ place: Int) {
+    mutating func register(_ index: Int) {
         step(
             "registration",
             .register(
-                model.nodes[place].link, model.nodes[place].registration(level: controller.level)))
+                model.nodes[index].link,
+                model.nodes[index].registration(formatVersion: controller.formatVersion)))
     }
 
     /// Sends a heartbeat from every live node. `shards` supplies additional shard reports.
     public mutating func beat(_ name: String, shards: (NodeID) -> [ShardReport] = { _ in [] }) {
-        for place in model.nodes.indices
-        where model.nodes[place].isRunning && model.nodes[place].id != .none {
-            beat(place, name, shards: shards(model.nodes[place].id))
+        for index in model.nodes.indices
+        where model.nodes[index].isRunning && model.nodes[index].id != .none {
+            beat(index, name, shards: shards(model.nodes[index].id))
         }
     }
 
-    mutating func beat(_ place: Int, _ name: String, shards: [ShardReport] = []) {
-        guard isControlled, !model.nodes[place].isCutOff else { return }
-        var heartbeat = model.heartbeat(of: place)
+    mutating func beat(_ index: Int, _ name: String, shards: [ShardReport] = []) {
+        guard isControlled, !model.nodes[index].isCutOff else { return }
+        var heartbeat = model.heartbeat(of: index)
         heartbeat.shards += shards
-        step(name, .heartbeat(model.nodes[place].link, heartbeat))
+        step(name, .heartbeat(model.nodes[index].link, heartbeat))
     }
 
     /// The time between two heartbeats of a node.
@@ -237,7 +238,7 @@ public struct SimulatedFleet {
     /// Time passes with one tick at its end, and heartbeats if they are due by then.
     public mutating func pass(_ time: Nanoseconds, during: String = "") {
         model.advance(by: time)
-        if now - clockToldAt >= .seconds(1) { tellClock() }
+        if now - clockSentAt >= .seconds(1) { sendClock() }
         while let winner = model.nextWinner() { beat(winner, "heartbeat of a new leader") }
         if now - beatenAt >= Self.beatInterval {
             beatenAt = now
@@ -252,32 +253,32 @@ public struct SimulatedFleet {
     /// not be the leader's report from before the leap, or the copy would seem stalled, so new replicas report last.
     public mutating func leap(_ time: Nanoseconds) {
         model.advance(by: time)
-        tellClock()
+        sendClock()
         while let winner = model.nextWinner() { beat(winner, "heartbeat of a new leader") }
         beatenAt = now
         var receivers: [Int] = []
-        for place in model.nodes.indices
-        where model.nodes[place].isRunning && !model.nodes[place].isCutOff {
-            var heartbeat = model.heartbeat(of: place)
+        for index in model.nodes.indices
+        where model.nodes[index].isRunning && !model.nodes[index].isCutOff {
+            var heartbeat = model.heartbeat(of: index)
             if heartbeat.replicas.contains(where: { $0.role == .learner }) {
-                receivers.append(place)
+                receivers.append(index)
             }
             heartbeat.replicas.removeAll { $0.role == .learner }
-            step("heartbeat", .heartbeat(model.nodes[place].link, heartbeat))
+            step("heartbeat", .heartbeat(model.nodes[index].link, heartbeat))
         }
-        for place in receivers { beat(place, "heartbeat") }
+        for index in receivers { beat(index, "heartbeat") }
         step("tick", .tick)
     }
 
-    mutating func tellClock() {
+    mutating func sendClock() {
         guard clockOrigin != nil else { return }
-        clockToldAt = now
+        clockSentAt = now
         step("clock", .clock(wallClock(now)))
     }
 
     /// The wall clock at a moment of this run, in milliseconds since 1970.
-    public func wallClock(_ moment: Instant) -> UInt64 {
-        (clockOrigin ?? 0) + moment.nanoseconds / 1_000_000
+    public func wallClock(_ time: Instant) -> UInt64 {
+        (clockOrigin ?? 0) + time.nanoseconds / 1_000_000
     }
 
     // MARK: Requests
@@ -341,40 +342,40 @@ public struct SimulatedFleet {
             store.apply(transaction)
             waiting.append(.stored(ticket, store.revision))
         case .admit(let connection, let admission):
-            guard let place = placeOfConnection[connection] else { return }
-            model.admit(place, as: admission.node, cluster: admission.cluster)
+            guard let index = placeOfConnection[connection] else { return }
+            model.admit(index, as: admission.node, cluster: admission.cluster)
         case .send(let connection, let commands):
-            guard let place = placeOfConnection[connection], model.nodes[place].isRunning,
-                !model.nodes[place].isCutOff, !commands.commands.isEmpty,
-                model.accept(commands, on: place)
+            guard let index = placeOfConnection[connection], model.nodes[index].isRunning,
+                !model.nodes[index].isCutOff, !commands.commands.isEmpty,
+                model.accept(commands, on: index)
             else { return }
             let outcomes = commands.commands.map { command in
-                var outcome = model.execute(command, on: place)
+                var outcome = model.execute(command, on: index)
                 if case .tellShards(let group) = command.action {
                     outcome.shards = shards(of: group)
                 }
                 return outcome
             }
             waiting.append(.outcomes(connection, outcomes))
-        case .answer(_, let error):
+        case .response(_, let error):
             if let error { failure = "a request was refused: \(error)" }
             answered += 1
-        case .operationAnswer(_, .failure(let error)): refusal = error
+        case .operationResponse(_, .failure(let error)): refusal = error
         case .resign(let error): failure = "the controller resigned: \(error)"
         case .reject(_, let error): failure = "a node was rejected: \(error)"
         case .publish(let update): model.traffic?.follow(update.changes)
         case .backUp(let id), .verifyBackup(let id), .storeCatalogue(let id), .verifyData(let id):
             waiting.append(.backupEnded(id, .success("simulated")))
-        case .acting, .standBy, .operationAnswer, .verifyNoMore, .levels, .security,
-            .securityAnswer, .heat, .decided, .number:
+        case .active, .standBy, .operationResponse, .verifyNoMore, .formatVersions, .security,
+            .securityResponse, .heat, .decided, .number:
             break
         }
     }
 
     /// These groups lose nothing in a quorum recovery, so they hold what the map says.
-    private func shards(of group: GroupID) -> [ShardHolding] {
+    private func shards(of group: GroupID) -> [ShardInventory] {
         controller.shards.elements.filter { $0.group == group }.map {
-            ShardHolding(shard: $0, partitioning: .range, standing: .owned)
+            ShardInventory(shard: $0, partitioning: .range, standing: .owned)
         }
     }
 }

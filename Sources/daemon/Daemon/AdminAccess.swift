@@ -105,7 +105,7 @@ extension DaemonContext {
     /// has no real one.
     private static let provisionalCertificate: AdminCertificate = {
         let (key, now) = (PrivateKey(), Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
-        let certificate = Signer(seal: RootSecret.generate(), number: 0).sign(
+        let certificate = Signer(rootSecret: RootSecret.generate(), number: 0).sign(
             hosts: ["not-admitted.invalid"], publicKey: key.publicKey, serial: 1,
             validity: now - 86_400...now + 365 * 86_400)
         return AdminCertificate(key: key.pem, chain: certificate.pem)

@@ -107,7 +107,7 @@ public final class DaemonContext: Sendable {
                 if settings.listensOnIPv4Only(loader.settings) { AddressOrder.putIPv4First() }
                 let daemon = DaemonContext(
                     loader: loader, settings: settings, validate: validate, arguments: arguments)
-                daemon.tell(warnings + ownership)
+                daemon.send(warnings + ownership)
                 return daemon
             }
         } catch {
@@ -374,7 +374,7 @@ public final class DaemonContext: Sendable {
                         "internal error: the daemon was started with a flag that only prints and exits"
                     )
                 }
-                tell(try Self.check(settings, validate))
+                send(try Self.check(settings, validate))
                 let waiting = apply(settings)
                 return waiting.isEmpty
                     ? nil : "needs a restart for: \(waiting.joined(separator: ", "))"
@@ -409,7 +409,7 @@ public final class DaemonContext: Sendable {
         return waiting
     }
 
-    private func tell(_ warnings: [String]) {
+    private func send(_ warnings: [String]) {
         for warning in warnings { log.component("daemon").warning(warning) }
     }
 

@@ -180,13 +180,13 @@ final class HealthMonitor: Sendable {
                 event: .stageStalled)
         }
         // While stopping, the time-out of the stop is the guard.
-        if let watchdog { tell(watchdog, stalled, at: now) }
+        if let watchdog { send(watchdog, stalled, at: now) }
         return !isEnding
     }
 
     /// A stage that waits in the kernel for a disk fails liveness, but the watchdog is still
     /// pinged, because a restart would not make the disk faster.
-    private func tell(_ watchdog: Watchdog, _ stalled: [Stage], at now: Instant) {
+    private func send(_ watchdog: Watchdog, _ stalled: [Stage], at now: Instant) {
         let stuck = stalled.filter { stage in
             guard let thread = stage.thread else { return true }
             return ThreadState.read(thread)?.state != "D"

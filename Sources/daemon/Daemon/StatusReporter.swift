@@ -51,7 +51,7 @@ final class StatusReporter: Sendable {
             state.sentenceAt = now
             return true
         }
-        if isDue { tell(sentence) }
+        if isDue { send(sentence) }
         return isDue
     }
 
@@ -95,7 +95,7 @@ final class StatusReporter: Sendable {
 
     // MARK: The thread
 
-    private func tell(_ line: String) {
+    private func send(_ line: String) {
         hasFailed.withLock { if !$0 { ServiceManager.status(line) } }
     }
 
@@ -110,7 +110,7 @@ final class StatusReporter: Sendable {
         var moved = Moved()
         while true {
             let status = current()
-            if status != told { tell(status) }
+            if status != told { send(status) }
             told = status
             let counts = ProcessFiles.bytesMoved()
             switch state.withLock(\.phase) {

@@ -14,16 +14,16 @@ public enum TextLines {
         let content = utf8(content)
         var lines: [String] = []
         var start = 0
-        for place in 0...content.count {
-            let isEnd = place == content.count
-            guard isEnd || content[place] == 0x0A || content[place] == 0x0D else { continue }
+        for index in 0...content.count {
+            let isEnd = index == content.count
+            guard isEnd || content[index] == 0x0A || content[index] == 0x0D else { continue }
             // The second half of a line's end.
-            if !isEnd, content[place] == 0x0A, place > 0, content[place - 1] == 0x0D {
-                start = place + 1
+            if !isEnd, content[index] == 0x0A, index > 0, content[index - 1] == 0x0D {
+                start = index + 1
                 continue
             }
-            let line = content[start..<place]
-            start = place + 1
+            let line = content[start..<index]
+            start = index + 1
             let isRemark = line.first { $0 != 0x20 && $0 != 0x09 }.map { $0 == 0x23 || $0 == 0x3B }
             guard !line.contains(0), let text = String(validating: line, as: UTF8.self) else {
                 // Comments may have any encoding.
@@ -50,8 +50,8 @@ public enum TextLines {
         case (0, 1...): isLittle = false
         default: return content
         }
-        let units = stride(from: 0, to: content.count, by: 2).map { place in
-            let (first, second) = (UInt16(content[place]), UInt16(content[place + 1]))
+        let units = stride(from: 0, to: content.count, by: 2).map { index in
+            let (first, second) = (UInt16(content[index]), UInt16(content[index + 1]))
             return isLittle ? second << 8 | first : first << 8 | second
         }
         let text = String(decoding: units, as: UTF16.self)

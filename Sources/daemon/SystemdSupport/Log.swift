@@ -15,7 +15,7 @@ public struct LogField: Sendable {
 }
 
 /// Writes messages of one program. Safe on every thread; a message is one write, without a lock and without
-/// waiting (`LogRoom`). Not for the data path: a request logs nothing when all is well.
+/// waiting (`LogSpace`). Not for the data path: a request logs nothing when all is well.
 public final class Log: Sendable {
     /// How messages look.
     public enum Format: String, Sendable, CaseIterable {
@@ -82,8 +82,8 @@ public final class Log: Sendable {
         let wanted = format == .automatic ? Self.choose(descriptor) : format
         let hasNoJournal = wanted == .journal && access(journalSocket, W_OK) != 0
         self.format = hasNoJournal ? .json : wanted
-        pieceBytes = LogRoom.pieceBytes(of: descriptor)
-        journalProbe = self.format == .journal ? LogRoom.probe(of: journalSocket) : nil
+        pieceBytes = LogSpace.pieceBytes(of: descriptor)
+        journalProbe = self.format == .journal ? LogSpace.probe(of: journalSocket) : nil
         levelMax = Atomic(level.rawValue)
         burstMax = Atomic(burst)
         counts = LogLevel.allCases.map { _ in LevelCount() }
@@ -162,7 +162,7 @@ public final class Log: Sendable {
             switch format {
             // A journal that does not take it must not silence an error.
             case .journal:
-                journalProbe.map { LogRoom.isThere(at: $0) } ?? true && record.sendToJournal()
+                journalProbe.map { LogSpace.isThere(at: $0) } ?? true && record.sendToJournal()
                     || writeLine(record.jsonLine())
             case .json: writeLine(record.jsonLine())
             case .text, .automatic: writeLine(record.textLine())
@@ -175,7 +175,7 @@ public final class Log: Sendable {
         var offset = 0
         while offset < line.count {
             // Once a line is begun, wait briefly to write the rest.
-            guard LogRoom.isThere(at: descriptor, within: offset == 0 ? 0 : 100) else {
+            guard LogSpace.isThere(at: descriptor, within: offset == 0 ? 0 : 100) else {
                 return false
             }
             let written = line.withUnsafeBytes { raw in

@@ -20,8 +20,8 @@ public struct TopologyError: Error, Equatable, Sendable, CustomStringConvertible
     /// One line per problem, in the format of compilers.
     public var description: String {
         problems.map { problem in
-            let place = problem.line.map { "\(path):\($0)" } ?? path
-            return EscapedText.printable("\(place): \(problem.message)", keepsLayout: false)
+            let location = problem.line.map { "\(path):\($0)" } ?? path
+            return EscapedText.printable("\(location): \(problem.message)", keepsLayout: false)
         }.joined(separator: "\n")
     }
 }

@@ -23,7 +23,7 @@ struct EtcdLogin: EtcdMessage {
     init(_ json: EtcdJSON) { token = json.string("token") ?? "" }
 }
 
-struct EtcdLeaseAnswer: EtcdMessage {
+struct EtcdLeaseResponse: EtcdMessage {
     /// The most that etcd grants (lease/lessor.go).
     private static let secondsMax: UInt64 = 9_000_000_000
 
@@ -36,12 +36,12 @@ struct EtcdLeaseAnswer: EtcdMessage {
     }
 }
 
-struct EtcdKeepAliveAnswer: EtcdMessage {
+struct EtcdKeepAliveResponse: EtcdMessage {
     /// Zero if the lease has expired.
     var seconds: UInt64
 
     init(_ json: EtcdJSON) throws {
-        seconds = EtcdLeaseAnswer(try json.required("result")).seconds ?? 0
+        seconds = EtcdLeaseResponse(try json.required("result")).seconds ?? 0
     }
 }
 
@@ -78,7 +78,7 @@ struct EtcdRecord: Hashable, Sendable {
     }
 }
 
-struct EtcdTransactionAnswer: EtcdMessage, Sendable {
+struct EtcdTransactionResponse: EtcdMessage, Sendable {
     var header: EtcdHeader
     var succeeded: Bool
     /// One per operation; empty for those that read nothing.
@@ -93,7 +93,7 @@ struct EtcdTransactionAnswer: EtcdMessage, Sendable {
     }
 }
 
-struct EtcdRangeAnswer: EtcdMessage, Sendable {
+struct EtcdRangeResponse: EtcdMessage, Sendable {
     var header: EtcdHeader
     var records: [EtcdRecord]
     var hasMore: Bool

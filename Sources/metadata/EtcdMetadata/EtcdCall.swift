@@ -19,7 +19,7 @@ enum EtcdCall: Sendable {
     case keepAlive(UInt64)
 
     /// Whether a full etcd refuses it.
-    var needsRoom: Bool {
+    var needsSpace: Bool {
         switch self {
         case .probe, .write, .stage, .place, .grant: true
         case .load, .confirm, .sweep, .keepAlive: false
@@ -28,7 +28,7 @@ enum EtcdCall: Sendable {
 
     func carryOut(
         _ gateway: EtcdGateway, _ layout: EtcdLayout
-    ) throws(EtcdFailure) -> EtcdAnswer {
+    ) throws(EtcdFailure) -> EtcdResponse {
         switch self {
         case .load(let known):
             return .image(
@@ -56,9 +56,9 @@ enum EtcdCall: Sendable {
     }
 }
 
-enum EtcdAnswer: Sendable {
+enum EtcdResponse: Sendable {
     case image(EtcdImage)
-    case transaction(EtcdTransactionAnswer)
+    case transaction(EtcdTransactionResponse)
     case lease(UInt64)
     case lives(Bool)
 }
@@ -66,7 +66,7 @@ enum EtcdAnswer: Sendable {
 extension EtcdGateway {
     func transact(
         _ transaction: EtcdTransaction, patience: Duration? = nil
-    ) throws(EtcdFailure) -> EtcdTransactionAnswer {
+    ) throws(EtcdFailure) -> EtcdTransactionResponse {
         try call(EtcdPath.transaction, EtcdRequest.transaction(transaction), patience: patience)
     }
 
@@ -75,7 +75,7 @@ extension EtcdGateway {
     func grant(
         seconds: UInt64, patience: Duration? = nil
     ) throws(EtcdFailure) -> (id: UInt64, seconds: UInt64) {
-        let lease: EtcdLeaseAnswer = try call(
+        let lease: EtcdLeaseResponse = try call(
             EtcdPath.leaseGrant, EtcdRequest.grant(seconds: seconds), patience: patience)
         guard let id = lease.id, let granted = lease.seconds else {
             throw .unavailable("invalid response from etcd: the lease response has no id")
@@ -87,7 +87,7 @@ extension EtcdGateway {
     func keepAlive(
         _ lease: UInt64, patience: Duration? = nil
     ) throws(EtcdFailure) -> UInt64 {
-        let lease: EtcdKeepAliveAnswer = try call(
+        let lease: EtcdKeepAliveResponse = try call(
             EtcdPath.leaseKeepAlive, EtcdRequest.lease(lease), patience: patience)
         return lease.seconds
     }

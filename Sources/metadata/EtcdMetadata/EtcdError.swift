@@ -72,18 +72,18 @@ struct EtcdError: Error, Hashable {
     }
 
     /// Wraps an unsuccessful response.
-    init(_ answer: HTTPResponse, from endpoint: String) {
-        if let error = try? EtcdStatus(parsing: answer.body) {
-            self = EtcdError(error, status: answer.status, from: endpoint)
+    init(_ response: HTTPResponse, from endpoint: String) {
+        if let error = try? EtcdStatus(parsing: response.body) {
+            self = EtcdError(error, status: response.status, from: endpoint)
             return
         }
-        let lines = String(decoding: answer.body.prefix(4_096), as: UTF8.self)
+        let lines = String(decoding: response.body.prefix(4_096), as: UTF8.self)
             .split(whereSeparator: \.isNewline)
         let text = lines.first.map { ": " + $0.prefix(Self.textMax) } ?? ""
-        message = "\(endpoint): HTTP status \(answer.status)\(text)"
-        if answer.status == 404 { message += Self.gatewayAdvice }
+        message = "\(endpoint): HTTP status \(response.status)\(text)"
+        if response.status == 404 { message += Self.gatewayAdvice }
         // A refusal by one endpoint's proxy or certificates says nothing about the other endpoints.
-        remedy = answer.status == 401 ? .newToken : .elsewhere
+        remedy = response.status == 401 ? .newToken : .elsewhere
     }
 
     init(_ error: EtcdStatus, status: Int, from endpoint: String) {

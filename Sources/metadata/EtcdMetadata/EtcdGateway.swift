@@ -18,7 +18,7 @@ final class EtcdGateway: Sendable {
         var failedLogins: [Int: Duration] = [:]
     }
 
-    private static let answerBytesMax = 256 << 20
+    private static let responseBytesMax = 256 << 20
     /// The timeout of requests that may be slow on a busy etcd: a page of a range, or a login.
     private static let workTimeout = Duration.seconds(10)
 
@@ -89,15 +89,15 @@ final class EtcdGateway: Sendable {
         var request = request(endpoint, path, body)
         request.timeout = nil
         do throws(DatabaseError) {
-            let answer = try client.stream(request, abort: abort) { piece in
+            let response = try client.stream(request, abort: abort) { piece in
                 lines.take(piece, receive)
             }
             lines.finish()
             if let broken = lines.broken { return broken }
             if let error = lines.error { return heed(error, at: endpoint) }
-            guard answer.isSuccess else {
+            guard response.isSuccess else {
                 return heed(
-                    EtcdError(answer, from: settings.endpoints[endpoint]), at: endpoint)
+                    EtcdError(response, from: settings.endpoints[endpoint]), at: endpoint)
             }
             // A watch that was refused its token may say no more than that it is over.
             state.withLock { $0.token = nil }
@@ -140,7 +140,7 @@ final class EtcdGateway: Sendable {
         let token = state.withLock { $0.token ?? "" }
         if !token.isEmpty { request.headers.append(HTTPHeader("Authorization", token)) }
         request.connectTimeout = settings.attemptTimeout
-        request.responseBytesMax = Self.answerBytesMax
+        request.responseBytesMax = Self.responseBytesMax
         return request
     }
 
@@ -169,25 +169,25 @@ final class EtcdGateway: Sendable {
             timeout(of: path, at: endpoint),
             .nanoseconds(Int64(clamping: max(left.count, 1_000_000))))
         let name = settings.endpoints[endpoint]
-        let answer: HTTPResponse
+        let response: HTTPResponse
         do throws(DatabaseError) {
-            answer = try client.perform(request, abort: ending)
+            response = try client.perform(request, abort: ending)
         } catch {
             var failure = EtcdError(error)
             if !state.withLock({ $0.hasResponded }) { failure.message += EtcdError.gatewayAdvice }
             throw failure
         }
         state.withLock { $0.hasResponded = true }
-        guard answer.isSuccess else { throw EtcdError(answer, from: name) }
+        guard response.isSuccess else { throw EtcdError(response, from: name) }
         let reply: EtcdReply<Message>
         do throws(DatabaseError) {
-            reply = try EtcdReply(parsing: answer.body)
+            reply = try EtcdReply(parsing: response.body)
         } catch {
             throw EtcdError(DatabaseError(error.code, "\(name): \(error.message)"))
         }
         switch reply {
         case .message(let message): return message
-        case .failure(let error): throw EtcdError(error, status: answer.status, from: name)
+        case .failure(let error): throw EtcdError(error, status: response.status, from: name)
         }
     }
 
@@ -216,9 +216,9 @@ final class EtcdGateway: Sendable {
         guard let user = settings.user else { return }
         state.withLock { $0.token = nil }
         let began = monotonicNow()
-        let answer: EtcdLogin
+        let response: EtcdLogin
         do throws(EtcdError) {
-            answer = try send(
+            response = try send(
                 endpoint, EtcdPath.authenticate,
                 EtcdRequest.authenticate(user: user, password: settings.password ?? ""), end)
         } catch {
@@ -230,14 +230,14 @@ final class EtcdGateway: Sendable {
             }
             throw error
         }
-        guard !answer.token.isEmpty else {
+        guard !response.token.isEmpty else {
             throw EtcdError(
                 DatabaseError(
                     .malformed,
                     "\(settings.endpoints[endpoint]): etcd authentication returned no token for user \(user)"
                 ))
         }
-        state.withLock { ($0.token, $0.failedLogins) = (answer.token, [:]) }
+        state.withLock { ($0.token, $0.failedLogins) = (response.token, [:]) }
     }
 
     private func nanoseconds(_ duration: Duration) -> Nanoseconds {

@@ -68,7 +68,7 @@ struct EtcdImageReader {
 
     private func readImage() throws(DatabaseError) -> EtcdImage {
         var image = EtcdImage()
-        let first: EtcdTransactionAnswer = try call(
+        let first: EtcdTransactionResponse = try call(
             EtcdPath.transaction,
             EtcdRequest.transaction(
                 EtcdTransaction(success: [.get(key: layout.head), .get(key: layout.election)])))
@@ -100,8 +100,8 @@ struct EtcdImageReader {
                 case .alive(let id): image.alive.insert(id)
                 case .lease(let id): image.leases[id] = try EtcdLease(record.value)
                 case .controller:
-                    if let place = try? EtcdControllerEntry(record.value) {
-                        image.controllers.append(place)
+                    if let entry = try? EtcdControllerEntry(record.value) {
+                        image.controllers.append(entry)
                     }
                 case .part(let writer, let sequence, let index):
                     let at = image.parts.firstIndex {
@@ -158,7 +158,7 @@ struct EtcdImageReader {
 
     /// The records whose keys begin with one of `prefixes`, at one etcd revision.
     func records(under prefixes: [Bytes]) throws(DatabaseError) -> [MetadataRecord] {
-        let head: EtcdTransactionAnswer = try call(
+        let head: EtcdTransactionResponse = try call(
             EtcdPath.transaction,
             EtcdRequest.transaction(EtcdTransaction(success: [.get(key: layout.head)])))
         let now = head.header.revision
@@ -179,7 +179,7 @@ struct EtcdImageReader {
         var window = EtcdWindow(prefix: prefix)
         var limit = 32
         while let (from, end) = window.range {
-            let page: EtcdRangeAnswer = try call(
+            let page: EtcdRangeResponse = try call(
                 EtcdPath.range,
                 EtcdRequest.range(from: from, end: end, limit: limit, revision: revision))
             var bytes = 1
@@ -242,8 +242,8 @@ struct EtcdWindow {
 
     private func number(of key: Bytes) -> UInt128 {
         var number: UInt128 = 0
-        for place in 0..<16 {
-            let offset = prefix.count + place
+        for index in 0..<16 {
+            let offset = prefix.count + index
             number = number << 8 | UInt128(offset < key.count ? key[offset] : 0)
         }
         return number

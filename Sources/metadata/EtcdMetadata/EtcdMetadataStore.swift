@@ -40,7 +40,7 @@ public final class EtcdMetadataStore: MetadataStore {
     let gateway: EtcdGateway
     private let worker: WorkerThread
     private let watcher: EtcdWatcher
-    private let answers: EtcdInbox<Result<EtcdAnswer, EtcdFailure>>
+    private let responses: EtcdInbox<Result<EtcdResponse, EtcdFailure>>
     private let news: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     private let clock: () -> Instant
 
@@ -97,7 +97,7 @@ public final class EtcdMetadataStore: MetadataStore {
         mirror = EtcdMirror(layout: layout, writer: UInt64.random(in: 1...UInt64.max))
         gateway = try EtcdGateway(settings)
         worker = try WorkerThread(name: "etcd-requests")
-        answers = EtcdInbox(wake: wake)
+        responses = EtcdInbox(wake: wake)
         news = EtcdInbox(wake: wake)
         // Its own, so that a member that is slow for one kind of request stays in use for the other.
         watcher = try EtcdWatcher(
@@ -122,7 +122,7 @@ public final class EtcdMetadataStore: MetadataStore {
     /// Controllers with a session, by name.
     public var controllers: [EtcdControllerEntry] { mirror.controllers }
     public var election: (place: EtcdControllerEntry, createRevision: UInt64)? {
-        mirror.election.map { ($0.place, $0.createRevision) }
+        mirror.election.map { ($0.entry, $0.createRevision) }
     }
 
     /// Reports a mutation that is known to exist, and that the watch must therefore reach.
@@ -221,7 +221,7 @@ public final class EtcdMetadataStore: MetadataStore {
         isDelivering = true
         defer { isDelivering = false }
         repeat {
-            for answer in answers.take() { take(answer) }
+            for response in responses.take() { take(response) }
             for (generation, item) in news.take() where generation == following { take(item) }
             advance()
             let batch = ready
@@ -271,26 +271,30 @@ public final class EtcdMetadataStore: MetadataStore {
         calling = call
         sequenceAtCall = mirror.head.sequence
         statistics.requests += 1
-        worker.submit { [gateway, layout, answers] in
+        worker.submit { [gateway, layout, responses] in
             do throws(EtcdFailure) {
-                answers.post(.success(try call.carryOut(gateway, layout)))
+                responses.post(.success(try call.carryOut(gateway, layout)))
             } catch {
-                answers.post(.failure(error))
+                responses.post(.failure(error))
             }
         }
     }
 
-    private func take(_ result: Result<EtcdAnswer, EtcdFailure>) {
+    private func take(_ result: Result<EtcdResponse, EtcdFailure>) {
         guard let call = calling else { return }
         calling = nil
         switch result {
-        case .success(let answer):
+        case .success(let response):
             // Only a successful write shows that a full etcd has space again.
-            if outage != nil, !isFull || call.needsRoom {
+            if outage != nil, !isFull || call.needsSpace {
                 (outage, isFull) = (nil, false)
                 isChanged = true
             }
-            if case .image(let image) = answer { install(image) } else { answered(call, answer) }
+            if case .image(let image) = response {
+                install(image)
+            } else {
+                answered(call, response)
+            }
         case .failure(.refused(let code, let message)):
             // A compaction overtook the reading: it starts over.
             if case .load = call, code == EtcdFailure.outOfRange { return }
@@ -439,7 +443,7 @@ public final class EtcdMetadataStore: MetadataStore {
         worker.submit { [gateway] in try? gateway.revoke(lease) }
     }
 
-    func answer(_ call: @escaping () -> Void) { ready.append(call) }
+    func respond(_ call: @escaping () -> Void) { ready.append(call) }
 
     func finish(_ request: EtcdWork.Request, _ error: MetadataError) {
         if case .revoke(let lease, nil) = request { ending.remove(lease) }

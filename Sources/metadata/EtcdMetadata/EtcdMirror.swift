@@ -176,8 +176,8 @@ struct EtcdMirror {
             takePart(writer, sequence, index, event)
         case .controller(let name):
             controllers.removeAll { $0.name == name }
-            if !event.isDeletion, let place = try? EtcdControllerEntry(event.record.value) {
-                controllers.append(place)
+            if !event.isDeletion, let entry = try? EtcdControllerEntry(event.record.value) {
+                controllers.append(entry)
                 controllers.sort { $0.name < $1.name }
             }
         case .election:
@@ -274,20 +274,20 @@ struct EtcdMirror {
 
 /// The holder of the election key.
 struct EtcdElectionRecord: Hashable, Sendable {
-    var place: EtcdControllerEntry
+    var entry: EtcdControllerEntry
     /// Identifies one tenure of the election key. Later transactions compare it.
     var createRevision: UInt64
     var lease: UInt64
 
-    init(place: EtcdControllerEntry, createRevision: UInt64, lease: UInt64) {
-        self.place = place
+    init(entry: EtcdControllerEntry, createRevision: UInt64, lease: UInt64) {
+        self.entry = entry
         self.createRevision = createRevision
         self.lease = lease
     }
 
     init?(_ record: EtcdRecord) {
-        guard let place = try? EtcdControllerEntry(record.value) else { return nil }
-        self.place = place
+        guard let entry = try? EtcdControllerEntry(record.value) else { return nil }
+        self.entry = entry
         createRevision = record.createRevision
         lease = record.lease
     }

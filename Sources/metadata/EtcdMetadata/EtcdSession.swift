@@ -25,7 +25,7 @@ public final class EtcdSession {
 
     private let gateway: EtcdGateway
     private let layout: EtcdLayout
-    private let place: EtcdControllerEntry
+    private let entry: EtcdControllerEntry
     private let seconds: UInt64
     private let worker: WorkerThread
     private let inbox: EtcdInbox<Beat>
@@ -58,7 +58,7 @@ public final class EtcdSession {
 
     /// `wake` is called on any thread when there is something for `flush` to take.
     public init(
-        settings: EtcdSettings, place: EtcdControllerEntry, seconds: UInt64, earlierLease: UInt64,
+        settings: EtcdSettings, entry: EtcdControllerEntry, seconds: UInt64, earlierLease: UInt64,
         wake: @escaping @Sendable () -> Void
     ) throws(DatabaseError) {
         var own = settings
@@ -66,7 +66,7 @@ public final class EtcdSession {
         own.patience = .seconds(Int64(seconds))
         gateway = try EtcdGateway(own)
         layout = EtcdLayout(prefix: settings.prefix)
-        self.place = place
+        self.entry = entry
         self.seconds = seconds
         earlier = earlierLease
         worker = try WorkerThread(name: "etcd-session")
@@ -81,12 +81,12 @@ public final class EtcdSession {
         self.known = known
         beganAt = now
         let (earlier, lease, isNamed) = (earlier, lease, isNamed)
-        worker.submit { [gateway, layout, place, seconds, inbox] in
+        worker.submit { [gateway, layout, entry, seconds, inbox] in
             var beat = Beat(lease: lease, isNamed: isNamed)
             do throws(EtcdFailure) {
                 if earlier != 0 { try gateway.revoke(earlier) }
                 try Self.carryOut(
-                    &beat, gateway, layout, place, seconds, campaigns: campaigns)
+                    &beat, gateway, layout, entry, seconds, campaigns: campaigns)
             } catch {
                 beat.failure = error.message
             }
@@ -139,7 +139,7 @@ public final class EtcdSession {
 
     private static func carryOut(
         _ beat: inout Beat, _ gateway: EtcdGateway, _ layout: EtcdLayout,
-        _ place: EtcdControllerEntry,
+        _ entry: EtcdControllerEntry,
         _ seconds: UInt64, campaigns: Bool
     ) throws(EtcdFailure) {
         if beat.lease == 0 {
@@ -154,37 +154,38 @@ public final class EtcdSession {
             }
         }
         if !beat.isNamed {
-            let key = layout.controller(place.name)
-            let answer = try gateway.transact(
+            let key = layout.controller(entry.name)
+            let response = try gateway.transact(
                 EtcdTransaction(
                     comparisons: [.createRevision(key: key, 0)],
-                    success: [.put(key: key, value: place.encode(), lease: beat.lease)],
+                    success: [.put(key: key, value: entry.encode(), lease: beat.lease)],
                     failure: [.get(key: key)]))
             beat.isNamed =
-                answer.succeeded || answer.records.first?.first?.lease == beat.lease
+                response.succeeded || response.records.first?.first?.lease == beat.lease
             beat.isNameTaken = !beat.isNamed
         }
         let stands = campaigns && beat.isNamed
         let look: [EtcdOperation] = [.get(key: layout.head), .get(key: layout.election)]
-        let answer = try gateway.transact(
+        let response = try gateway.transact(
             EtcdTransaction(
                 comparisons: [.createRevision(key: layout.election, 0)],
                 success: stands
                     ? [
                         .get(key: layout.head),
-                        .put(key: layout.election, value: place.encode(), lease: beat.lease),
+                        .put(key: layout.election, value: entry.encode(), lease: beat.lease),
                     ] : look,
                 failure: look))
-        if let head = answer.records.first?.first.flatMap({ try? EtcdHead($0.value) }) {
+        if let head = response.records.first?.first.flatMap({ try? EtcdHead($0.value) }) {
             beat.sequence = head.sequence
         }
-        if answer.succeeded {
+        if response.succeeded {
             if stands {
                 beat.election = EtcdElectionRecord(
-                    place: place, createRevision: answer.header.revision, lease: beat.lease)
+                    entry: entry, createRevision: response.header.revision, lease: beat.lease)
             }
         } else {
-            beat.election = answer.records.dropFirst().first?.first.flatMap(EtcdElectionRecord.init)
+            beat.election = response.records.dropFirst().first?.first.flatMap(
+                EtcdElectionRecord.init)
         }
     }
 }

@@ -115,7 +115,7 @@ public struct EtcdTransfer: Sendable {
         new.writer = id
         new.revision = state.revision
         new.leaseHighest = state.leaseHighest
-        new.mark = state.levelMark
+        new.mark = state.formatMarker
         // First of all: no controller founds a cluster here from now on.
         let mark = EtcdHead.Mark.incoming(id: id, cluster: cluster, new).encode()
         let mod = try step(
@@ -216,17 +216,17 @@ public struct EtcdTransfer: Sendable {
         .refused, "another writer changed the metadata in etcd concurrently")
 
     private func headRecord() throws(DatabaseError) -> EtcdRecord? {
-        let answer = try failing { () throws(EtcdFailure) in
+        let response = try failing { () throws(EtcdFailure) in
             try gateway.transact(EtcdTransaction(success: [.get(key: layout.head)]))
         }
-        return answer.records.first?.first
+        return response.records.first?.first
     }
 
     private func head() throws(DatabaseError) -> (
         record: EtcdRecord?, sessions: [EtcdControllerEntry]
     ) {
         let record = try headRecord()
-        let page = try failing { () throws(EtcdFailure) -> EtcdRangeAnswer in
+        let page = try failing { () throws(EtcdFailure) -> EtcdRangeResponse in
             try gateway.call(
                 EtcdPath.range,
                 EtcdRequest.range(
@@ -245,15 +245,15 @@ public struct EtcdTransfer: Sendable {
         _ operations: [EtcdOperation], head: UInt64, and others: [EtcdComparison] = []
     ) throws(DatabaseError) -> UInt64 {
         guard !operations.isEmpty else { return head }
-        let answer = try failing { () throws(EtcdFailure) in
+        let response = try failing { () throws(EtcdFailure) in
             try gateway.transact(
                 EtcdTransaction(
                     comparisons: [.modRevision(key: layout.head, head)] + others,
                     success: operations, failure: [.get(key: layout.head)]))
         }
-        if answer.succeeded { return answer.header.revision }
+        if response.succeeded { return response.header.revision }
         if case .put(layout.head, let value, _) = operations[0],
-            let there = answer.records.first?.first, there.value == value
+            let there = response.records.first?.first, there.value == value
         {
             return there.modRevision
         }

@@ -147,15 +147,15 @@ final class EtcdWatcher: Sendable {
     private func examine(_ anchor: EtcdAnchor) -> EtcdWatchUpdate? {
         let request = EtcdRequest.get(key: layout.head, at: anchor.revision)
         do throws(EtcdFailure) {
-            let answer: EtcdRangeAnswer = try gateway.call(EtcdPath.range, request)
-            if anchor.matches(answer.records.first) { return .following }
+            let response: EtcdRangeResponse = try gateway.call(EtcdPath.range, request)
+            if anchor.matches(response.records.first) { return .following }
         } catch {
             guard case .refused(EtcdFailure.outOfRange, let message) = error else { return nil }
             // Else the revision lies ahead of etcd's newest.
             if message.contains("compacted") { return .needsReload }
         }
         let look = EtcdTransaction(success: [.get(key: layout.head)])
-        guard let answer = try? gateway.transact(look) else { return nil }
-        return .replaced(answer.records.first?.first)
+        guard let response = try? gateway.transact(look) else { return nil }
+        return .replaced(response.records.first?.first)
     }
 }

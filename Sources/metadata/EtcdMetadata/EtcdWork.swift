@@ -112,15 +112,15 @@ extension EtcdMetadataStore {
         let etcdLease = work?.plan?.lease?.etcd
         work = nil
         switch request {
-        case .commit(_, let completion): answer { completion(.success(revision)) }
+        case .commit(_, let completion): respond { completion(.success(revision)) }
         // At once: a read sees no later change of the copy.
         case .read(let completion): completion(.success(()))
-        case .grant(_, let completion): answer { completion(.success(lease)) }
-        case .keepAlive(_, let completion): answer { completion(.success(())) }
+        case .grant(_, let completion): respond { completion(.success(lease)) }
+        case .keepAlive(_, let completion): respond { completion(.success(())) }
         case .revoke(let id, let completion):
             ending.remove(id)
             if let etcdLease { forget(etcdLease) }
-            if let completion { answer { completion(.success(())) } }
+            if let completion { respond { completion(.success(())) } }
         }
     }
 
@@ -295,23 +295,23 @@ extension EtcdMetadataStore {
 
     // MARK: Answers
 
-    func answered(_ call: EtcdCall, _ answer: EtcdAnswer) {
-        switch (call, answer) {
-        case (.confirm, .transaction(let answer)), (.probe, .transaction(let answer)):
-            see(answer.records.first?.first)
+    func answered(_ call: EtcdCall, _ response: EtcdResponse) {
+        switch (call, response) {
+        case (.confirm, .transaction(let response)), (.probe, .transaction(let response)):
+            see(response.records.first?.first)
             work?.isConfirmed = true
-        case (.write, .transaction(let answer)): written(answer)
-        case (.stage, .transaction(let answer)):
-            if answer.succeeded { work?.plan?.staged += 1 } else { deposed(answer) }
-        case (.place(_, let head), .transaction(let answer)):
-            if answer.succeeded {
-                mirror.observe(head, modRevision: answer.header.revision)
+        case (.write, .transaction(let response)): written(response)
+        case (.stage, .transaction(let response)):
+            if response.succeeded { work?.plan?.staged += 1 } else { deposed(response) }
+        case (.place(_, let head), .transaction(let response)):
+            if response.succeeded {
+                mirror.observe(head, modRevision: response.header.revision)
             } else {
-                deposed(answer)
+                deposed(response)
             }
-        case (.sweep, .transaction(let answer)):
+        case (.sweep, .transaction(let response)):
             mirror.dropParts()
-            if !answer.succeeded { deposed(answer) }
+            if !response.succeeded { deposed(response) }
         case (.grant, .lease(let lease)): work?.granted = lease
         case (.keepAlive, .lives(let lives)):
             guard let work, case .keepAlive(let lease, _) = work.request else { return }
@@ -320,11 +320,11 @@ extension EtcdMetadataStore {
         }
     }
 
-    private func written(_ answer: EtcdTransactionAnswer) {
+    private func written(_ response: EtcdTransactionResponse) {
         guard let plan = work?.plan else { return }
-        guard answer.succeeded else {
+        guard response.succeeded else {
             statistics.conflicts += 1
-            if case .some(let record) = answer.records.first?.first,
+            if case .some(let record) = response.records.first?.first,
                 let head = try? EtcdHead(record.value), head.sequence >= plan.head.sequence
             {
                 // Which store made it shows once the copy has reached it.
@@ -332,7 +332,7 @@ extension EtcdMetadataStore {
             }
             work?.sent = nil
             work?.plan = nil
-            return deposed(answer)
+            return deposed(response)
         }
         guard mirror.head.sequence < plan.head.sequence else { return }
         do throws(DatabaseError) {
@@ -347,7 +347,7 @@ extension EtcdMetadataStore {
             }
             let event = try mirror.apply(
                 plan.mutation, lease: plan.lease, head: plan.head,
-                modRevision: answer.header.revision)
+                modRevision: response.header.revision)
             if let event { publish(event) }
         } catch {
             fail(error)
@@ -355,9 +355,9 @@ extension EtcdMetadataStore {
     }
 
     /// Handles a failed comparison: the head has changed, or another controller is elected.
-    private func deposed(_ answer: EtcdTransactionAnswer) {
+    private func deposed(_ response: EtcdTransactionResponse) {
         if case .held(let revision) = fence {
-            let held = answer.records.dropFirst().first?.first?.createRevision ?? 0
+            let held = response.records.dropFirst().first?.first?.createRevision ?? 0
             if held != revision {
                 fence = .closed
                 if work != nil {
@@ -366,7 +366,7 @@ extension EtcdMetadataStore {
                 }
             }
         }
-        see(answer.records.first?.first)
+        see(response.records.first?.first)
     }
 
     private func see(_ record: EtcdRecord?) {

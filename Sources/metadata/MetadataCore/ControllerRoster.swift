@@ -72,10 +72,10 @@ public struct ControllerRoster: Hashable, Sendable {
     }
 
     mutating func update(_ replica: ReplicaID, _ body: (inout ControllerMember) -> Void) -> Bool {
-        guard let place = members.firstIndex(where: { $0.replica == replica }) else {
+        guard let index = members.firstIndex(where: { $0.replica == replica }) else {
             return false
         }
-        body(&members[place])
+        body(&members[index])
         return true
     }
 

@@ -22,7 +22,7 @@ public enum MetadataCommand: Hashable, Sendable {
 }
 
 /// The result of a command that succeeded.
-public enum MetadataAnswer: Hashable, Sendable {
+public enum MetadataResponse: Hashable, Sendable {
     case revision(Revision)
     case lease(LeaseID)
     case replica(ReplicaID)

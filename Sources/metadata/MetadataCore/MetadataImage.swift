@@ -68,7 +68,7 @@ public struct MetadataImage: Sendable {
 
     /// Applies a command, and returns its result and the event if it made a revision.
     mutating func apply(_ command: MetadataCommand, now: Instant) -> (
-        Result<MetadataAnswer, MetadataError>, MetadataEvent?
+        Result<MetadataResponse, MetadataError>, MetadataEvent?
     ) {
         switch command {
         // The mark of a move was the last mutation of this store.
@@ -114,7 +114,7 @@ public struct MetadataImage: Sendable {
 
     private mutating func change(
         _ replica: ReplicaID, _ body: (inout ControllerMember) -> Void
-    ) -> Result<MetadataAnswer, MetadataError> {
+    ) -> Result<MetadataResponse, MetadataError> {
         guard roster.update(replica, body) else {
             return .failure(
                 .failed(

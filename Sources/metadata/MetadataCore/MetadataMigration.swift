@@ -41,7 +41,7 @@ public struct MetadataMigration {
         case check(peers: [Participant], backupProblem: String?)
         /// On success, the name of the controller that answered.
         case checked(Participant, Result<String, DatabaseError>)
-        case begin(isActing: Bool, leadership: UInt64?)
+        case begin(isActive: Bool, leadership: UInt64?)
         case leadershipChanged(UInt64?)
         /// `wallClock`: milliseconds since 1970.
         case read(RevisionedState, wallClock: UInt64)
@@ -143,8 +143,8 @@ public struct MetadataMigration {
         case .checked(let participant, let result):
             recordCheck(of: participant, result)
             return pendingReplies == 0 ? [.reportCheck(concludeCheck())] : []
-        case .begin(let isActing, let current):
-            guard isActing else {
+        case .begin(let isActive, let current):
+            guard isActive else {
                 throw DatabaseError(.notLeader, "this controller is no longer active")
             }
             (phase, leadership) = (.freeze, current)

@@ -122,9 +122,9 @@ extension RevisionedState {
     }
 
     /// Whether the metadata has moved out of this kind of backend, which must then not be changed.
-    func hasLeft(_ form: MetadataBackendKind) -> Bool {
+    func hasLeft(_ backendKind: MetadataBackendKind) -> Bool {
         guard let record = get(MetadataMove.key), record.value.count > 1 else { return false }
-        return record.value[1] != form.rawValue
+        return record.value[1] != backendKind.rawValue
     }
 }
 

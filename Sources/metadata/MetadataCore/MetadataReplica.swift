@@ -30,7 +30,7 @@ public struct MetadataEffects: Sendable {
     public var snapshotsNeeded: [ReplicaID] = []
     /// The events of the revisions that this step applied.
     public var events: [MetadataEvent] = []
-    public var answers: [(token: UInt64, result: Result<MetadataAnswer, MetadataError>)] = []
+    public var responses: [(token: UInt64, result: Result<MetadataResponse, MetadataError>)] = []
     /// The state was replaced as a whole: there are no events for what changed.
     public var isStateReplaced = false
     /// The controllers to send their replica id. Set only while no other leader can exist.
@@ -60,7 +60,7 @@ public struct MetadataReplica: Sendable {
         case asked(LogIndex)
         /// May be answered once this is applied.
         case readable(LogIndex)
-        case ended(Result<MetadataAnswer, MetadataError>)
+        case ended(Result<MetadataResponse, MetadataError>)
     }
 
     struct Pending: Sendable {
@@ -122,11 +122,11 @@ public struct MetadataReplica: Sendable {
         _ event: MetadataReplicaEvent, now: Instant, into effects: inout MetadataEffects
     ) {
         let wasServing = isServing
-        noteApplied(now: now)
+        recordApplied(now: now)
         switch event {
         case .replication(let event):
             run(event, now: now, into: &effects)
-            noteApplied(now: now)
+            recordApplied(now: now)
             // The followers store what this leader's disk does not, so one of them should lead.
             if isLeader, stands(at: now), core.commit > newest.applied {
                 run(.stepDown, now: now, into: &effects)
@@ -152,7 +152,7 @@ public struct MetadataReplica: Sendable {
         if wasServing != isServing { effects.roleChanged = true }
     }
 
-    private mutating func noteApplied(now: Instant) {
+    private mutating func recordApplied(now: Instant) {
         let applied = image.position.index
         if applied != newest.applied || applied == core.lastPosition.index {
             newest = (applied, now)
@@ -180,7 +180,7 @@ public struct MetadataReplica: Sendable {
 
     private mutating func add(_ request: Pending, into effects: inout MetadataEffects) {
         guard pending.count < Self.pendingMax else {
-            effects.answers.append(
+            effects.responses.append(
                 (
                     request.token,
                     .failure(
@@ -196,7 +196,7 @@ public struct MetadataReplica: Sendable {
 
     private mutating func keepAlive(
         _ lease: LeaseID, now: Instant
-    ) -> Result<MetadataAnswer, MetadataError> {
+    ) -> Result<MetadataResponse, MetadataError> {
         guard isServing else { return .failure(.failed(notLeading)) }
         guard !endingLeases.contains(lease), image.state.keepAlive(lease, now: now) else {
             return .failure(.leaseNotFound(lease))
@@ -252,7 +252,7 @@ public struct MetadataReplica: Sendable {
                 let (result, event) = image.apply(command, now: now)
                 if case .endLease(let lease) = command { endingLeases.removeAll { $0 == lease } }
                 if let event { effects.events.append(event) }
-                answer(entry, result)
+                respond(entry, result)
             }
             image.position = LogPosition(index: entry.index, term: entry.term)
         } catch {
@@ -262,12 +262,12 @@ public struct MetadataReplica: Sendable {
         }
     }
 
-    private mutating func answer(
-        _ entry: LogEntry, _ result: Result<MetadataAnswer, MetadataError>
+    private mutating func respond(
+        _ entry: LogEntry, _ result: Result<MetadataResponse, MetadataError>
     ) {
-        for place in pending.indices {
-            guard case .entry(let index, let term) = pending[place].wait else { continue }
-            if index == entry.index, term == entry.term { pending[place].wait = .ended(result) }
+        for position in pending.indices {
+            guard case .entry(let index, let term) = pending[position].wait else { continue }
+            if index == entry.index, term == entry.term { pending[position].wait = .ended(result) }
             // Logged in order: the first that waits is the only one that can be meant.
             return
         }
@@ -311,11 +311,11 @@ public struct MetadataReplica: Sendable {
 
     private mutating func failAll() {
         leadingTerm = .none
-        for place in pending.indices {
-            switch pending[place].wait {
+        for index in pending.indices {
+            switch pending[index].wait {
             case .ended: break
-            case .entry: pending[place].wait = .ended(.failure(.failed(Self.outcomeUnknown)))
-            default: pending[place].wait = .ended(.failure(.failed(notLeading)))
+            case .entry: pending[index].wait = .ended(.failure(.failed(Self.outcomeUnknown)))
+            default: pending[index].wait = .ended(.failure(.failed(notLeading)))
             }
         }
     }
@@ -327,10 +327,10 @@ public struct MetadataReplica: Sendable {
         }
         if !payloads.isEmpty { run(.propose(payloads), now: now, into: &effects) }
         guard isLeader else { return }
-        for place in pending.indices {
-            guard case .unasked = pending[place].wait else { continue }
-            pending[place].wait = .asked(core.lastPosition.index)
-            run(.read(token: pending[place].token, .quorum), now: now, into: &effects)
+        for index in pending.indices {
+            guard case .unasked = pending[index].wait else { continue }
+            pending[index].wait = .asked(core.lastPosition.index)
+            run(.read(token: pending[index].token, .quorum), now: now, into: &effects)
             guard isLeader else { return }
         }
     }
@@ -346,22 +346,22 @@ public struct MetadataReplica: Sendable {
     /// Records the entries' log positions. Own commands are proposed only while no request waits.
     private mutating func logged(_ proposed: (term: Term, first: LogIndex, count: Int)) {
         var index = proposed.first
-        for place in pending.indices where pending[place].isUnproposed {
-            pending[place].wait = .entry(index, proposed.term)
+        for position in pending.indices where pending[position].isUnproposed {
+            pending[position].wait = .entry(index, proposed.term)
             index = index.next()
         }
     }
 
     private mutating func readReady(_ token: UInt64, _ index: LogIndex) {
-        guard let place = pending.firstIndex(where: { $0.token == token }),
-            case .asked(let barrier) = pending[place].wait
+        guard let position = pending.firstIndex(where: { $0.token == token }),
+            case .asked(let barrier) = pending[position].wait
         else { return }
-        pending[place].wait = .readable(max(index, barrier))
+        pending[position].wait = .readable(max(index, barrier))
     }
 
     private mutating func readRefused(_ token: UInt64, _ refusal: ReadRefusal) {
-        guard let place = pending.firstIndex(where: { $0.token == token }) else { return }
-        pending[place].wait =
+        guard let index = pending.firstIndex(where: { $0.token == token }) else { return }
+        pending[index].wait =
             refusal == .notReady ? .unasked : .ended(.failure(.failed(notLeading)))
     }
 
@@ -370,9 +370,9 @@ public struct MetadataReplica: Sendable {
         var count = 0
         scan: while count < pending.count {
             switch pending[count].wait {
-            case .ended(let result): effects.answers.append((pending[count].token, result))
+            case .ended(let result): effects.responses.append((pending[count].token, result))
             case .readable(let index) where index <= image.position.index:
-                effects.answers.append((pending[count].token, .success(.done)))
+                effects.responses.append((pending[count].token, .success(.done)))
             default: break scan
             }
             count += 1

@@ -4,11 +4,11 @@ import KVBase
 
 extension RevisionedState {
     /// Nil at format version 1.
-    public var levelMark: FormatVersionMarker? {
+    public var formatMarker: FormatVersionMarker? {
         self.get(FormatVersionMarker.key).flatMap { try? FormatVersionMarker($0.value) }
     }
 
-    public var level: FormatVersion {
-        levelMark.map { FormatVersion(rawValue: $0.level) ?? .highest } ?? .first
+    public var formatVersion: FormatVersion {
+        formatMarker.map { FormatVersion(rawValue: $0.formatVersion) ?? .highest } ?? .first
     }
 }

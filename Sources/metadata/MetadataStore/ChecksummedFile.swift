@@ -7,10 +7,10 @@ import KVBase
 
 enum ChecksummedFile {
     /// Decodes the content with `body`, which must read all of it. `magics` lists the known
-    /// versions, newest last. Throws `.newer`, naming `place`, for a later one, and otherwise
+    /// versions, newest last. Throws `.newer`, naming `location`, for a later one, and otherwise
     /// `.malformed`.
     static func decode<Value>(
-        _ bytes: Bytes, at place: String, _ magics: [UInt64],
+        _ bytes: Bytes, at location: String, _ magics: [UInt64],
         _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
         try bytes.withRawBytes { (raw) throws(DatabaseError) in
@@ -23,7 +23,9 @@ enum ChecksummedFile {
             var reader = ByteReader(sealed)
             let magic = try reader.readUInt64()
             guard magics.contains(magic) else {
-                throw magics.last.flatMap { EncodingVersion.newer(place, magic: magic, known: $0) }
+                throw magics.last.flatMap {
+                    EncodingVersion.newer(location, magic: magic, known: $0)
+                }
                     ?? DatabaseError(
                         .malformed, "the file is not in the expected format (unrecognized header)")
             }

@@ -61,9 +61,9 @@ struct FormerStore {
         var offset = 0
         while offset < bytes.count {
             let body = offset + Self.headerByteCount
-            func load(_ place: Int) -> UInt32 {
+            func load(_ index: Int) -> UInt32 {
                 bytes.withUnsafeBytes {
-                    UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: place, as: UInt32.self))
+                    UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: index, as: UInt32.self))
                 }
             }
             var end = body

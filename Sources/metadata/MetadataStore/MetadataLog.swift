@@ -10,7 +10,7 @@ import Threads
 public protocol MetadataLog: AnyObject {
     var onDurable: @Sendable (Result<UInt64, DatabaseError>) -> Void { get set }
     var hasStaged: Bool { get }
-    var pace: LogWriteLatency { get }
+    var writeLatency: LogWriteLatency { get }
 
     func stage(group: GroupID, replica: ReplicaID, persist: Persist)
     func submit() throws(DatabaseError) -> UInt64?
@@ -54,7 +54,7 @@ public struct MetadataLogFiles: MetadataLogStorage {
     ) throws(DatabaseError) -> (any MetadataLog, [RecoveredGroup]) {
         var options = options
         options.expectExisting = true
-        options.waitsForRoom = true
+        options.waitsForSpace = true
         options.operations.synchronize = { file in
             let began = Instant.monotonic
             let code = FileOperations.system.synchronize(file)

@@ -115,7 +115,7 @@ public final class MetadataRaftFiles: Sendable {
         try logStorage.create(in: path("log"), replica: identity.replica)
         if let image { _ = try write(image) }
         var marked = identity
-        if let mark = image?.state.levelMark { marked.mark = mark }
+        if let mark = image?.state.formatMarker { marked.mark = mark }
         try write(marked)
     }
 

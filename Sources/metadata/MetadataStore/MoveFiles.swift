@@ -63,16 +63,16 @@ public struct MoveFiles: Sendable {
 
     /// Throws `.newer` when a later version wrote in the copy of a group that this controller is to use. Changes
     /// nothing.
-    public func refuseNewer(in place: MetadataStartAction) throws(DatabaseError) {
-        guard case .embedded(let move, adopts: true) = place else {
+    public func refuseNewer(in startAction: MetadataStartAction) throws(DatabaseError) {
+        guard case .embedded(let move, adopts: true) = startAction else {
             return try MetadataRaftFiles.refuseNewer(in: quorum)
         }
         try MetadataRaftFiles.refuseNewer(in: incoming(move))
     }
 
     /// Brings the directory in line with `place`. It can be repeated after a crash at any point.
-    public func settle(_ place: MetadataStartAction) throws(DatabaseError) {
-        switch place {
+    public func settle(_ startAction: MetadataStartAction) throws(DatabaseError) {
+        switch startAction {
         case .configured, .embedded(_, adopts: false): break
         case .etcd(let move): try retire(move)
         case .embedded(let move, adopts: true):

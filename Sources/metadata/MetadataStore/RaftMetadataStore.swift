@@ -33,7 +33,7 @@ public final class RaftMetadataStore: MetadataStore {
     /// Requests since the last flush.
     private var submitted: [(token: UInt64, command: MetadataCommand)] = []
     /// For look-up only.
-    private var completions: [UInt64: (Result<MetadataAnswer, MetadataError>) -> Void] = [:]
+    private var completions: [UInt64: (Result<MetadataResponse, MetadataError>) -> Void] = [:]
     /// The responses and events that wait to be delivered, in order.
     private var ready: [() -> Void] = []
     private let watches = WatchList()
@@ -86,7 +86,7 @@ public final class RaftMetadataStore: MetadataStore {
         for event in effects.events {
             for (id, own) in watches.parts(of: event) { deliver(own, to: id) }
         }
-        for (token, result) in effects.answers {
+        for (token, result) in effects.responses {
             guard let completion = completions.removeValue(forKey: token) else { continue }
             ready.append { completion(result) }
         }
@@ -107,7 +107,7 @@ public final class RaftMetadataStore: MetadataStore {
     }
 
     private func deliver(_ event: MetadataEvent, to id: WatchID) {
-        ready.append { [watches] in watches.tell(event, to: id) }
+        ready.append { [watches] in watches.send(event, to: id) }
     }
 
     private func endWatches(_ error: MetadataError) {
@@ -135,14 +135,14 @@ public final class RaftMetadataStore: MetadataStore {
 
     /// Submits any command; see `MetadataReplicaEvent.submit`.
     public func submit(
-        _ command: MetadataCommand, _ completion: @escaping Completion<MetadataAnswer>
+        _ command: MetadataCommand, _ completion: @escaping Completion<MetadataResponse>
     ) {
         guard let token = register(completion) else { return }
         submitted.append((token, command))
     }
 
     private func register(
-        _ completion: @escaping (Result<MetadataAnswer, MetadataError>) -> Void
+        _ completion: @escaping (Result<MetadataResponse, MetadataError>) -> Void
     ) -> UInt64? {
         if let failure {
             completion(.failure(.failed(failure)))
@@ -158,8 +158,8 @@ public final class RaftMetadataStore: MetadataStore {
     ) {
         submit(.transaction(transaction)) { result in
             completion(
-                result.map { answer in
-                    guard case .revision(let revision) = answer else {
+                result.map { response in
+                    guard case .revision(let revision) = response else {
                         preconditionFailure(
                             "internal error: a metadata transaction returned no revision")
                     }
@@ -186,7 +186,7 @@ public final class RaftMetadataStore: MetadataStore {
     }
 
     /// Orders a read after everything that was submitted before it.
-    private func read(_ completion: @escaping Completion<MetadataAnswer>) {
+    private func read(_ completion: @escaping Completion<MetadataResponse>) {
         guard let token = register(completion) else { return }
         submit()
         step(.read(token: token))
@@ -211,8 +211,8 @@ public final class RaftMetadataStore: MetadataStore {
     ) {
         submit(.grantLease(ttl: ttl)) { result in
             completion(
-                result.map { answer in
-                    guard case .lease(let lease) = answer else {
+                result.map { response in
+                    guard case .lease(let lease) = response else {
                         preconditionFailure("internal error: a lease grant returned no lease")
                     }
                     return lease

@@ -3,7 +3,7 @@
 import KVBase
 
 /// The watches of one store, used on its thread. The store decides when to deliver an event, by
-/// queueing a call of `tell`, which does nothing once the watch has ended.
+/// queueing a call of `send`, which does nothing once the watch has ended.
 public final class WatchList {
     public typealias Handler = (Result<MetadataEvent, MetadataError>) -> Void
 
@@ -33,7 +33,7 @@ public final class WatchList {
     }
 
     /// Calls the handler, if the watch is still there.
-    public func tell(_ event: MetadataEvent, to id: WatchID) {
+    public func send(_ event: MetadataEvent, to id: WatchID) {
         watches.first { $0.id == id }?.handler(.success(event))
     }
 

@@ -10,28 +10,28 @@ public struct ArchivedRecords: Hashable, Sendable {
     /// The table's id in that cluster.
     public var table: TableID
     /// The recovery point. For each key, the highest version up to this one is restored.
-    public var moment: Sequencer
+    public var recoveryPoint: Sequencer
     /// Limits the user keys. Only HASH tables need this, since a RANGE shard has its own bounds.
     public var keys: KeyRange
 
-    public init(cluster: UInt64, table: TableID, moment: Sequencer, keys: KeyRange = .all) {
+    public init(cluster: UInt64, table: TableID, recoveryPoint: Sequencer, keys: KeyRange = .all) {
         self.cluster = cluster
         self.table = table
-        self.moment = moment
+        self.recoveryPoint = recoveryPoint
         self.keys = keys
     }
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(cluster)
         writer.write(table)
-        writer.write(moment)
+        writer.write(recoveryPoint)
         writer.write(keys)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         cluster = try reader.readUInt64()
         table = try reader.read()
-        moment = try reader.readSequencer()
+        recoveryPoint = try reader.readSequencer()
         keys = try reader.readKeyRange()
     }
 }

@@ -5,7 +5,7 @@ import KVBase
 /// The data backup status in every heartbeat of a node that has a backup destination.
 public struct BackupReport: Hashable, Sendable {
     /// One report for each group whose changes this node uploads.
-    public var duties: [DutyReport]
+    public var assignments: [UploadReport]
     /// The groups whose replica here lacks changes that are not uploaded yet. Another replica
     /// should upload, if there is one.
     public var lacking: [GroupID]
@@ -17,10 +17,10 @@ public struct BackupReport: Hashable, Sendable {
     public var spooledBytes: UInt64
 
     public init(
-        duties: [DutyReport] = [], lacking: [GroupID] = [], problem: String = "",
+        assignments: [UploadReport] = [], lacking: [GroupID] = [], problem: String = "",
         heldBytes: UInt64 = 0, spooledBytes: UInt64 = 0
     ) {
-        self.duties = duties
+        self.assignments = assignments
         self.lacking = lacking
         self.problem = problem
         self.heldBytes = heldBytes
@@ -28,7 +28,7 @@ public struct BackupReport: Hashable, Sendable {
     }
 
     func encode(into writer: inout ByteWriter) {
-        writer.write(list: duties) { writer, duty in duty.encode(into: &writer) }
+        writer.write(list: assignments) { writer, assignment in assignment.encode(into: &writer) }
         writer.write(list: lacking) { writer, group in writer.write(group) }
         writer.write(problem)
         writer.write(heldBytes)
@@ -36,8 +36,8 @@ public struct BackupReport: Hashable, Sendable {
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
-        duties = try reader.readList(elementBytesMin: DutyReport.encodedBytes) {
-            (reader) throws(DatabaseError) in try DutyReport(from: &reader)
+        assignments = try reader.readList(elementBytesMin: UploadReport.encodedBytes) {
+            (reader) throws(DatabaseError) in try UploadReport(from: &reader)
         }
         lacking = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.read()
@@ -49,9 +49,9 @@ public struct BackupReport: Hashable, Sendable {
 }
 
 /// The upload progress of one group, from the node that is assigned to it.
-public struct DutyReport: Hashable, Sendable {
+public struct UploadReport: Hashable, Sendable {
     public var group: GroupID
-    /// The `BackupDuty.number` of the assignment.
+    /// The `UploadAssignment.number` of the assignment.
     public var number: UInt64
     /// The last uploaded entry and its term, or zero if there is none yet.
     public var stored: LogIndex

@@ -202,26 +202,28 @@ public struct ClientOperation {
         try self.init(try OperationEncoding(from: &reader))
     }
 
-    public init(_ form: OperationEncoding) throws(DatabaseError) {
-        guard let code = OperationCode(rawValue: form.code) else {
-            throw DatabaseError(.malformed, "protocol error: unknown operation code \(form.code)")
+    public init(_ encoding: OperationEncoding) throws(DatabaseError) {
+        guard let code = OperationCode(rawValue: encoding.code) else {
+            throw DatabaseError(
+                .malformed, "protocol error: unknown operation code \(encoding.code)")
         }
-        guard form.key.count <= Limits.keyBytesMax, form.value.count <= code.valueBytesMax else {
+        guard encoding.key.count <= Limits.keyBytesMax, encoding.value.count <= code.valueBytesMax
+        else {
             throw DatabaseError(
                 .tooLarge,
-                "invalid request size: key of \(form.key.count) bytes, value of \(form.value.count) bytes"
+                "invalid request size: key of \(encoding.key.count) bytes, value of \(encoding.value.count) bytes"
             )
         }
-        group = form.group
-        shard = form.shard
-        epoch = form.epoch
+        group = encoding.group
+        shard = encoding.shard
+        epoch = encoding.epoch
         self.code = code
-        flags = form.flags
-        number = form.number
-        expected = form.expected
-        key = form.key
-        value = form.value
-        bytes = form.bytes
+        flags = encoding.flags
+        number = encoding.number
+        expected = encoding.expected
+        key = encoding.key
+        value = encoding.value
+        bytes = encoding.bytes
     }
 }
 

@@ -51,16 +51,17 @@ public struct ClusterMap: Sendable {
         public var location: ShardLocation
         /// The acknowledgements that a write on this route needs.
         public var acks: WriteAcks
-        /// Whether the group is a Raft group (`Group.isLed`).
-        public var isLed: Bool
+        /// Whether the group is a Raft group (`Group.isRaftGroup`).
+        public var isRaftGroup: Bool
 
         public init(
-            table: TableID, location: ShardLocation, acks: WriteAcks = .majority, isLed: Bool = true
+            table: TableID, location: ShardLocation, acks: WriteAcks = .majority,
+            isRaftGroup: Bool = true
         ) {
             self.table = table
             self.location = location
             self.acks = acks
-            self.isLed = isLed
+            self.isRaftGroup = isRaftGroup
         }
     }
 
@@ -141,18 +142,18 @@ public struct ClusterMap: Sendable {
     /// Applies changes atomically. Returns false if some table's shards no longer tile its keys.
     private mutating func take(_ changes: [MapChange]) -> Bool {
         var touched: [(table: TableID, place: Int)] = []
-        for (place, change) in changes.enumerated() {
+        for (index, change) in changes.enumerated() {
             switch change {
             case .table(let table):
                 setTable(table)
-                touched.append((table.id, place))
+                touched.append((table.id, index))
             case .tableRemoved(let id):
                 removeTable(id)
-                touched.append((id, place))
-            case .shard(let shard): touched.append((shard.table, place))
+                touched.append((id, index))
+            case .shard(let shard): touched.append((shard.table, index))
             case .shardRemoved(let id, let table):
                 owners.remove(id)
-                touched.append((table, place))
+                touched.append((table, index))
             case .group(let group): groups.set(group, for: group.id)
             case .groupRemoved(let id):
                 groups.remove(id)
@@ -219,22 +220,22 @@ public struct ClusterMap: Sendable {
     // MARK: - Tables
 
     private mutating func setTable(_ table: Table) {
-        let place = tables[table.id].flatMap { placeOfActive($0) }
+        let index = tables[table.id].flatMap { placeOfActive($0) }
         if let old = tables[table.id] { endAppearance(of: old) }
         if table.state == .creating { appearing[Bytes(table.name.utf8)] = table.id }
         tables.set(table, for: table.id)
-        guard let place else { return }
-        if table.state == .active, activeTables[place].name == Bytes(table.name.utf8) {
-            activeTables[place].table = table
+        guard let index else { return }
+        if table.state == .active, activeTables[index].name == Bytes(table.name.utf8) {
+            activeTables[index].table = table
         } else {
             // Served under another name, or not any more.
-            loose.set(LooseShards(activeTables.remove(at: place).index), for: table.id)
+            loose.set(LooseShards(activeTables.remove(at: index).index), for: table.id)
         }
     }
 
     private mutating func removeTable(_ id: TableID) {
         guard let table = tables.remove(id) else { return }
-        if let place = placeOfActive(table) { activeTables.remove(at: place) }
+        if let index = placeOfActive(table) { activeTables.remove(at: index) }
         loose.remove(id)
         endAppearance(of: table)
     }
@@ -247,9 +248,9 @@ public struct ClusterMap: Sendable {
     /// Applies changes to one table's shards. Returns false if they no longer tile an active table.
     private mutating func take(_ changes: [ShardChange], of id: TableID) -> Bool {
         let table = tables[id]
-        if let place = table.flatMap({ placeOfActive($0) }) {
-            if activeTables[place].index.apply(changes) { return true }
-            loose.set(LooseShards(activeTables.remove(at: place).index), for: id)
+        if let position = table.flatMap({ placeOfActive($0) }) {
+            if activeTables[position].index.apply(changes) { return true }
+            loose.set(LooseShards(activeTables.remove(at: position).index), for: id)
         }
         var shards = loose[id] ?? LooseShards()
         // Remove it first, or the change would trigger a copy-on-write.
@@ -268,16 +269,16 @@ public struct ClusterMap: Sendable {
             return false
         }
         let name = Bytes(table.name.utf8)
-        let place = name.withUnsafeBytes { activeTables.position(of: $0) }
-        activeTables.insert(NamedTable(name: name, table: table, index: index), at: place)
+        let position = name.withUnsafeBytes { activeTables.position(of: $0) }
+        activeTables.insert(NamedTable(name: name, table: table, index: index), at: position)
         return true
     }
 
     /// Returns the table's index in `activeTables`, or nil.
     private func placeOfActive(_ table: Table) -> Int? {
-        let place = Bytes(table.name.utf8).withUnsafeBytes { activeTables.place(named: $0) }
-        guard let place, activeTables[place].table.id == table.id else { return nil }
-        return place
+        let index = Bytes(table.name.utf8).withUnsafeBytes { activeTables.place(named: $0) }
+        guard let index, activeTables[index].table.id == table.id else { return nil }
+        return index
     }
 }
 
@@ -286,10 +287,10 @@ extension [ClusterMap.NamedTable] {
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {
-        guard let place = place(named: name) else { return nil }
+        guard let index = place(named: name) else { return nil }
         return ClusterMap.Route(
-            table: self[place].table.id, location: self[place].locate(key: key),
-            acks: self[place].table.acks, isLed: self[place].table.quorum == nil)
+            table: self[index].table.id, location: self[index].locate(key: key),
+            acks: self[index].table.acks, isRaftGroup: self[index].table.quorum == nil)
     }
 
     fileprivate func place(named name: UnsafeRawBufferPointer) -> Int? {

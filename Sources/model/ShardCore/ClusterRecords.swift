@@ -91,26 +91,27 @@ public struct Group: Hashable, Sendable {
     /// Whether this is a Raft group, whose replicas follow a leader. Otherwise it holds quorum
     /// tables: each shard names its owners (`MapChange.owners`), and `placements` lists all
     /// replicas.
-    public var isLed: Bool
+    public var isRaftGroup: Bool
 
     /// Set in the encoded state of a quorum group.
     private static let unledFlag: UInt8 = 128
 
     public init(
-        id: GroupID, engine: EngineKind, placements: [Placement], state: State, isLed: Bool = true
+        id: GroupID, engine: EngineKind, placements: [Placement], state: State,
+        isRaftGroup: Bool = true
     ) {
         self.id = id
         self.engine = engine
         self.placements = placements
         self.state = state
-        self.isLed = isLed
+        self.isRaftGroup = isRaftGroup
     }
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(engine.rawValue)
         writer.write(list: placements) { writer, placement in placement.encode(into: &writer) }
-        writer.write(state.rawValue | (isLed ? 0 : Self.unledFlag))
+        writer.write(state.rawValue | (isRaftGroup ? 0 : Self.unledFlag))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -125,7 +126,7 @@ public struct Group: Hashable, Sendable {
                 .malformed, "corrupt or unsupported data: unknown group state \(byte)")
         }
         self.state = state
-        isLed = byte & Self.unledFlag == 0
+        isRaftGroup = byte & Self.unledFlag == 0
     }
 }
 

@@ -9,7 +9,7 @@ public struct DatabaseID: Hashable, Sendable, CustomStringConvertible {
     public static let all = (0..<count).map { DatabaseID($0)! }
     public static var zero: DatabaseID { DatabaseID(0)! }
 
-    private static let tableNames = (0..<count).map { $0 == 0 ? Table.ofNames : "_db\($0)" }
+    private static let tableNames = (0..<count).map { $0 == 0 ? Table.keyspace : "_db\($0)" }
     private static let encodedTableNames = tableNames.map { Bytes($0.utf8) }
 
     public let number: UInt8

@@ -101,12 +101,12 @@ struct LooseShards: Sendable {
                 return UnsafeRawBufferPointer(rebasing: keys[offset..<offset + Int(entry.endCount)])
             }
             let ordered = entries.sorted { compareBytes(start($0), start($1)) < 0 }
-            for (place, entry) in ordered.enumerated() {
-                guard place > 0 else {
+            for (index, entry) in ordered.enumerated() {
+                guard index > 0 else {
                     guard entry.startCount == 0 else { return nil }
                     continue
                 }
-                let before = ordered[place - 1]
+                let before = ordered[index - 1]
                 guard before.kind == .bounded, compareBytes(end(before), start(entry)) == 0,
                     compareBytes(start(before), start(entry)) < 0
                 else { return nil }

@@ -35,10 +35,10 @@ public struct MapUpdate: Hashable, Sendable {
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [MapUpdate] {
         var cuts: [Int] = []
         var bytes = 0
-        for (place, change) in changes.enumerated() {
+        for (index, change) in changes.enumerated() {
             let size = change.encodedBytesMax
             if bytes > 0, bytes + size > bytesMax {
-                cuts.append(place)
+                cuts.append(index)
                 bytes = 0
             }
             bytes += size
@@ -139,7 +139,7 @@ extension MapChange {
             64 + node.name.utf8.count + node.rpcAddress.utf8.count + node.adminAddress.utf8.count
                 + node.zone.utf8.count
         case .owners(_, let placement):
-            32 + 4 * (placement.sets.joined().count + placement.substitutes.count)
+            32 + 4 * (placement.sets.joined().count + placement.hintReplicas.count)
         case .tableRemoved, .shardRemoved, .groupRemoved, .nodeRemoved, .leader: 32
         }
     }

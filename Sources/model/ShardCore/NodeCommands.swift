@@ -93,18 +93,18 @@ public struct NodeCommands: Hashable, Sendable {
     public var sequence: UInt64
     public var commands: [NodeCommand]
     /// All upload assignments of the node, in order of group. Nil leaves them unchanged.
-    public var duties: [BackupDuty]?
-    /// Time between uploads to the data backup; sent only with `duties`. Nil: one second.
+    public var assignments: [UploadAssignment]?
+    /// Time between uploads to the data backup; sent only with `assignments`. Nil: one second.
     public var uploadInterval: Nanoseconds?
 
     public init(
         controllerTerm: Term, sequence: UInt64, commands: [NodeCommand],
-        duties: [BackupDuty]? = nil, uploadInterval: Nanoseconds? = nil
+        assignments: [UploadAssignment]? = nil, uploadInterval: Nanoseconds? = nil
     ) {
         self.controllerTerm = controllerTerm
         self.sequence = sequence
         self.commands = commands
-        self.duties = duties
+        self.assignments = assignments
         self.uploadInterval = uploadInterval
     }
 
@@ -112,10 +112,11 @@ public struct NodeCommands: Hashable, Sendable {
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [NodeCommands] {
         var pieces = [
             NodeCommands(
-                controllerTerm: controllerTerm, sequence: sequence, commands: [], duties: duties,
+                controllerTerm: controllerTerm, sequence: sequence, commands: [],
+                assignments: assignments,
                 uploadInterval: uploadInterval)
         ]
-        var bytes = (duties?.count ?? 0) * BackupDuty.encodedBytes
+        var bytes = (assignments?.count ?? 0) * UploadAssignment.encodedBytes
         for command in commands {
             let size = command.encodedBytesMax
             if bytes > 0, bytes + size > bytesMax {
@@ -207,13 +208,13 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(table)
                 writer.write(range)
             case .hold(
-                let shard, let partitioning, let replica, let placement, let terms, let isFirst):
+                let shard, let partitioning, let replica, let placement, let policy, let isFirst):
                 writer.write(UInt8(23))
                 shard.encode(into: &writer)
                 partitioning.encode(into: &writer)
                 writer.write(replica)
                 placement.encode(into: &writer)
-                terms.encode(into: &writer)
+                policy.encode(into: &writer)
                 writer.write(isFirst)
             case .refill(let shard, let replica, let records, let awaited):
                 writer.write(UInt8(24))
@@ -253,8 +254,8 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(list: sources) { $0.write($1) }
             }
         }
-        guard let duties else { return }
-        writer.write(list: duties) { writer, duty in duty.encode(into: &writer) }
+        guard let assignments else { return }
+        writer.write(list: assignments) { writer, assignment in assignment.encode(into: &writer) }
         if let uploadInterval { writer.write(uploadInterval.count) }
     }
 
@@ -335,8 +336,8 @@ public struct NodeCommands: Hashable, Sendable {
             return NodeCommand(id: id, action: action)
         }
         guard !reader.isAtEnd else { return }
-        duties = try reader.readList(elementBytesMin: BackupDuty.encodedBytes) {
-            (reader) throws(DatabaseError) in try BackupDuty(from: &reader)
+        assignments = try reader.readList(elementBytesMin: UploadAssignment.encodedBytes) {
+            (reader) throws(DatabaseError) in try UploadAssignment(from: &reader)
         }
         if !reader.isAtEnd { uploadInterval = Nanoseconds(try reader.readUInt64()) }
     }
@@ -351,11 +352,11 @@ public struct CommandOutcome: Hashable, Sendable {
     /// After a fence: the highest sequencer that the group issued for the shard.
     public var floor: Sequencer
     /// The response to `tellShards`. It may fill a frame, so the outcome is sent in its own.
-    public var shards: [ShardHolding]?
+    public var shards: [ShardInventory]?
 
     public init(
         id: UInt64, controllerTerm: Term, error: DatabaseError?, floor: Sequencer = .zero,
-        shards: [ShardHolding]? = nil
+        shards: [ShardInventory]? = nil
     ) {
         self.shards = shards
         self.floor = floor
@@ -392,7 +393,7 @@ public struct CommandOutcome: Hashable, Sendable {
         }
         guard !reader.isAtEnd, !outcomes.isEmpty else { return outcomes }
         outcomes[outcomes.count - 1].shards = try reader.readList(elementBytesMin: 20) {
-            (reader) throws(DatabaseError) in try ShardHolding(from: &reader)
+            (reader) throws(DatabaseError) in try ShardInventory(from: &reader)
         }
         return outcomes
     }
@@ -418,7 +419,7 @@ extension NodeCommand {
         case .renewPages(_, _, let range): 64 + bytes(range)
         case .hold(let shard, _, _, let placement, _, _):
             128 + bytes(shard.range)
-                + 4 * (placement.sets.joined().count + placement.substitutes.count)
+                + 4 * (placement.sets.joined().count + placement.hintReplicas.count)
         case .refill(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
         case .fillFrom(_, _, let sources): 64 + 4 * sources.count
         case .readFrom(_, let source): 64 + source.encodedBytes

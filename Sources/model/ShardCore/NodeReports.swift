@@ -19,7 +19,7 @@ public struct NodeRegistration: Hashable, Sendable {
     public var diskPaths: [String]
     /// The program's version and formats, which come from the node's hello, not from this frame.
     public var version = ""
-    public var levels = FormatVersionRange.first
+    public var formatVersions = FormatVersionRange.first
     /// Not sent: filled in by the controller that receives it.
     public var sighting: Sighting?
 
@@ -364,7 +364,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var load: LoadReport?
     public var copies: [CopyReport]
     public var digests: [ShardDigest]
-    /// The upgrade finalization (`ControllerStanding.Levels`) for which all disks are marked, or 0.
+    /// The upgrade finalization (`ControllerRole.FormatVersions`) for which all disks are marked, or 0.
     public var marked: UInt64
     /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
     public var silentFollowers: [ReplicaID]?
@@ -446,8 +446,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
         if marked != 0 || silentFollowers != nil { writer.write(marked) }
         guard let silentFollowers else { return }
         writer.write(list: silentFollowers) { writer, replica in writer.write(replica) }
-        writer.write(list: disks.indices.filter { disks[$0].state == .full }) { writer, place in
-            writer.write(UInt32(place))
+        writer.write(list: disks.indices.filter { disks[$0].state == .full }) { writer, position in
+            writer.write(UInt32(position))
         }
         writer.write(list: replicas.filter { !$0.failure.isEmpty }) { writer, replica in
             writer.write(replica.group)
@@ -547,15 +547,15 @@ public struct NodeHeartbeat: Hashable, Sendable {
         let full = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             Int(try reader.readUInt32())
         }
-        for place in full where place < disks.count { disks[place].state = .full }
+        for position in full where position < disks.count { disks[position].state = .full }
         let failures = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             (group: try reader.read(GroupID.self), text: try reader.readString())
         }
         for failure in failures {
-            guard let place = replicas.firstIndex(where: { $0.group == failure.group }) else {
+            guard let position = replicas.firstIndex(where: { $0.group == failure.group }) else {
                 continue
             }
-            replicas[place].failure = failure.text
+            replicas[position].failure = failure.text
         }
         guard !reader.isAtEnd else { return }
         datedAhead = try reader.readList(elementBytesMin: 12) { (reader) throws(DatabaseError) in
@@ -571,15 +571,15 @@ public struct NodeHeartbeat: Hashable, Sendable {
         let floors = try reader.readList(elementBytesMin: Sequencer.byteCount) {
             (reader) throws(DatabaseError) in try reader.readSequencer()
         }
-        for (place, floor) in zip(digests.indices, floors) { digests[place].floor = floor }
+        for (position, floor) in zip(digests.indices, floors) { digests[position].floor = floor }
         let problems = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             (shard: try reader.read(ShardID.self), text: try reader.readString())
         }
         for problem in problems {
-            guard let place = copies.firstIndex(where: { $0.shard == problem.shard }) else {
+            guard let position = copies.firstIndex(where: { $0.shard == problem.shard }) else {
                 continue
             }
-            copies[place].problem = problem.text
+            copies[position].problem = problem.text
         }
         guard !reader.isAtEnd else { return }
         if try !reader.readBool() { backup = nil }
@@ -587,8 +587,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
             (group: try reader.read(GroupID.self), shortage: try SpaceShortage(from: &reader))
         }
         for (group, shortage) in shortages {
-            guard let place = replicas.firstIndex(where: { $0.group == group }) else { continue }
-            replicas[place].shortage = shortage
+            guard let position = replicas.firstIndex(where: { $0.group == group }) else { continue }
+            replicas[position].shortage = shortage
         }
         guard !reader.isAtEnd else { return }
         try load?.readCosts(from: &reader)

@@ -174,10 +174,10 @@ enum KeyWord {
             return UInt64(bigEndian: key.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
         }
         var word: UInt64 = 0
-        var place = offset
-        while place < key.count {
-            word |= UInt64(key[place]) << UInt64(56 - 8 * (place - offset))
-            place += 1
+        var index = offset
+        while index < key.count {
+            word |= UInt64(key[index]) << UInt64(56 - 8 * (index - offset))
+            index += 1
         }
         return word
     }

@@ -84,7 +84,7 @@ public enum ShardCommand: Hashable, Sendable {
     }
 
     /// The lowest format version at which the command may be logged.
-    public var level: FormatVersion {
+    public var formatVersion: FormatVersion {
         switch self {
         case .restore: .dataBackup
         case .adopt: .adoptedShards
@@ -213,15 +213,17 @@ extension KeyRange {
     /// The total size of the range's bounds.
     public var byteCount: Int { start.count + (end?.count ?? 0) }
 
-    /// Why these bounds are too long at format version `level`, or nil: a command would exceed a
+    /// Why these bounds are too long at format version `formatVersion`, or nil: a command would exceed a
     /// group's log entry, or a metadata record would exceed `recordBytesMax`.
-    public func objection(at level: FormatVersion, recordBytesMax: Int = .max) -> DatabaseError? {
+    public func objection(at formatVersion: FormatVersion, recordBytesMax: Int = .max)
+        -> DatabaseError?
+    {
         let bytes = byteCount
-        if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: level) {
+        if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: formatVersion) {
             return DatabaseError(
                 .tooLarge,
                 "shard boundary keys of \(bytes) bytes in total require cluster format version"
-                    + " 2, but the cluster is at \(level.rawValue)")
+                    + " 2, but the cluster is at \(formatVersion.rawValue)")
         }
         guard bytes + Self.recordBytes > recordBytesMax else { return nil }
         return DatabaseError(

@@ -122,10 +122,10 @@ extension ShardIndex {
     /// Returns the elements of `all` that are not in `some`. Both must be sorted.
     private static func difference(_ all: [ShardID], _ some: [ShardID]) -> [ShardID] {
         var result: [ShardID] = []
-        var place = 0
+        var index = 0
         for id in all {
-            while place < some.count, some[place] < id { place += 1 }
-            if place == some.count || some[place] != id { result.append(id) }
+            while index < some.count, some[index] < id { index += 1 }
+            if index == some.count || some[index] != id { result.append(id) }
         }
         return result
     }

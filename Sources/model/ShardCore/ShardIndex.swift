@@ -145,12 +145,12 @@ public struct ShardIndex: Sendable {
         replace(range, with: merged.cut(), countChange: countChange)
     }
 
-    /// Returns the block at index `place` if `room` more shards fit in it.
-    private func neighbour(_ place: Int, room: Int) -> ShardBlock? {
-        guard blocks.indices.contains(place),
-            blocks[place].count + room <= ShardBlock.entriesMax
+    /// Returns the block at index `index` if `room` more shards fit in it.
+    private func neighbour(_ index: Int, room: Int) -> ShardBlock? {
+        guard blocks.indices.contains(index),
+            blocks[index].count + room <= ShardBlock.entriesMax
         else { return nil }
-        return blocks[place]
+        return blocks[index]
     }
 
     private mutating func replace(

@@ -115,7 +115,7 @@ public struct Table: Hashable, Sendable {
 
     /// The name of the keyspace table, which has a record for each plain key, inline hash and table
     /// name. It is created when a router first asks for it, and clients cannot name it.
-    public static let ofNames = "_keys"
+    public static let keyspace = "_keys"
 
     public var id: TableID
     public var name: String

@@ -23,12 +23,12 @@ public struct QuorumTableOptions: Hashable, Sendable {
     }
 
     /// Read and write quorums default to a majority. The error says what to request instead.
-    public func terms(copies: Int) throws(DatabaseError) -> QuorumPolicy {
-        let terms = QuorumPolicy(
+    public func policy(copies: Int) throws(DatabaseError) -> QuorumPolicy {
+        let policy = QuorumPolicy(
             copies: copies, writes: writes ?? copies / 2 + 1, reads: reads ?? copies / 2 + 1,
             conflicts: conflicts, isSloppy: isSloppy, isWeak: isWeak)
-        try terms.check()
-        return terms
+        try policy.check()
+        return policy
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -53,9 +53,9 @@ public struct Transaction {
         operations = try reader.readList(elementBytesMin: ClientOperation.headerByteCount) {
             (reader) throws(DatabaseError) in try ClientOperation(from: &reader)
         }
-        if let place = operations.firstIndex(where: { $0.code == .result }) {
-            (result, effects) = (operations[place], Array(operations[(place + 1)...]))
-            operations.removeSubrange(place...)
+        if let index = operations.firstIndex(where: { $0.code == .result }) {
+            (result, effects) = (operations[index], Array(operations[(index + 1)...]))
+            operations.removeSubrange(index...)
         } else if operations.last?.code == .execute {
             program = operations.removeLast()
         }
@@ -88,7 +88,7 @@ public struct Transaction {
 
 /// The response to one operation of a transaction, the same as if it had run alone. It must not
 /// outlive the bytes that it was read from.
-public struct TransactionAnswer {
+public struct TransactionResponse {
     public var error: ErrorCode?
     /// Whether the record exists, or existed before the write.
     public var found: Bool
@@ -127,13 +127,13 @@ public struct TransactionAnswer {
     /// Decodes the response to a whole transaction.
     public static func list(
         _ bytes: UnsafeRawBufferPointer
-    ) throws(DatabaseError) -> [TransactionAnswer] {
+    ) throws(DatabaseError) -> [TransactionResponse] {
         var reader = ByteReader(bytes)
-        let answers = try reader.readList(elementBytesMin: 22) { (reader) throws(DatabaseError) in
-            try TransactionAnswer(from: &reader)
+        let responses = try reader.readList(elementBytesMin: 22) { (reader) throws(DatabaseError) in
+            try TransactionResponse(from: &reader)
         }
         try reader.expectEnd()
-        return answers
+        return responses
     }
 }
 

@@ -49,11 +49,11 @@ public struct DecimalNumber: Hashable, Sendable {
         let places = max(0, wholeCount + Self.digits)
         limbs = [Int64](repeating: 0, count: (places + Self.digits - 1) / Self.digits)
         var limb: Int64 = 0
-        for (index, place) in (0..<places).reversed().enumerated() {
+        for (index, position) in (0..<places).reversed().enumerated() {
             limb *= 10
             if index < digits.count { limb += Int64(digits[digits.startIndex + index]) }
-            if place % Self.digits == 0 {
-                limbs[place / Self.digits] = limb * sign
+            if position % Self.digits == 0 {
+                limbs[position / Self.digits] = limb * sign
                 limb = 0
             }
         }

@@ -23,8 +23,8 @@ extension InlineHash {
     func apply(
         _ updates: [FieldUpdate], _ options: UpdateOptions, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
-        var outcome = ValueOutcome(ValueAnswer(existed: !bytes.isEmpty))
-        outcome.fields = Array(repeating: ValueAnswer(existed: false), count: updates.count)
+        var outcome = ValueOutcome(ValueResponse(existed: !bytes.isEmpty))
+        outcome.fields = Array(repeating: ValueResponse(existed: false), count: updates.count)
         var writer = InlineHashWriter(reserving: bytes.count + 64)
         var isChanged = false
         var work = 0
@@ -48,13 +48,13 @@ extension InlineHash {
                 present = field
                 next = try fields.next()
             }
-            if !options.allow(valueThere: present != nil) { outcome.answer.isMet = false }
+            if !options.allow(valueThere: present != nil) { outcome.response.isMet = false }
 
             var state = FieldState.stored(present?.value)
             for index in ofField {
                 let done = try state.apply(updates[index].update, at: time)
-                outcome.fields[index] = done.answer
-                work += done.answer.value?.count ?? 0
+                outcome.fields[index] = done.response
+                work += done.response.value?.count ?? 0
                 if case .put(let value) = done.effect { work += value.content.count }
                 guard work <= Self.workBytesMax else {
                     throw DatabaseError(
@@ -69,8 +69,8 @@ extension InlineHash {
                 if let value { try writer.put(name, value) }
             }
         }
-        guard isChanged, outcome.answer.isMet else {
-            outcome.answer.isLarge = isLarge(bytes.count)
+        guard isChanged, outcome.response.isMet else {
+            outcome.response.isLarge = isLarge(bytes.count)
             return outcome
         }
         while let field = next {
@@ -79,7 +79,7 @@ extension InlineHash {
         }
         outcome.effect = try writer.finish(deadline)
         if case .put(let value) = outcome.effect {
-            outcome.answer.isLarge = isLarge(value.content.count)
+            outcome.response.isLarge = isLarge(value.content.count)
         }
         return outcome
     }

@@ -55,15 +55,15 @@ public struct RecordUpdate {
             return try (hash ?? InlineHash()).apply(updates, options, at: time)
         case .replace(let value, let options):
             var outcome = ValueOutcome(
-                ValueAnswer(existed: try find(record, at: time) != nil))
-            outcome.answer.isMet = options.allow(valueThere: outcome.answer.existed)
-            if outcome.answer.isMet {
+                ValueResponse(existed: try find(record, at: time) != nil))
+            outcome.response.isMet = options.allow(valueThere: outcome.response.existed)
+            if outcome.response.isMet {
                 outcome.effect = value.isOver(at: time) ? .removed : .put(NewValue(value))
             }
             return outcome
         case .claim(let table, let shard):
             let holder = try record?.table()
-            if holder == table { return ValueOutcome(ValueAnswer(existed: true)) }
+            if holder == table { return ValueOutcome(ValueResponse(existed: true)) }
             // Table IDs increase, so this is a late command, unless it names the holder. Controllers do that from
             // format version 6, after a swap.
             if let holder, holder > table, holder != gone { throw .isTable(holder) }
@@ -74,13 +74,13 @@ public struct RecordUpdate {
             guard shard == .none else { throw .noHash }
             return .claimed(by: table)
         case .release(let table):
-            var outcome = ValueOutcome(ValueAnswer(existed: try record?.table() == table))
-            if outcome.answer.existed { outcome.effect = .removed }
+            var outcome = ValueOutcome(ValueResponse(existed: try record?.table() == table))
+            if outcome.response.existed { outcome.effect = .removed }
             return outcome
         case .expire:
-            var outcome = ValueOutcome(ValueAnswer(existed: false))
+            var outcome = ValueOutcome(ValueResponse(existed: false))
             guard let record, try record.firstDeadline() < time else { return outcome }
-            outcome.answer.existed = true
+            outcome.response.existed = true
             outcome.effect = .removed
             if !record.isOver(at: time) {
                 let hash = try InlineHash(record)

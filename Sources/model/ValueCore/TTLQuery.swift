@@ -17,14 +17,14 @@ public struct TTLQuery: Hashable, Sendable {
     }
 
     /// Returns -2 if there is no value, and -1 if it never expires. A hash reports its own expiry.
-    public func answer(
+    public func response(
         _ value: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> Int64 {
         guard let value, !value.isOver(at: time) else { return -2 }
         let deadline = try value.ownDeadline()
         guard deadline != .never else { return -1 }
-        let moment = deadline.milliseconds
-        let count = asksMoment ? moment : moment - time.milliseconds
+        let instant = deadline.milliseconds
+        let count = asksMoment ? instant : instant - time.milliseconds
         guard inSeconds else { return Int64(clamping: count) }
         let (seconds, rest) = count.quotientAndRemainder(dividingBy: 1_000)
         return Int64(seconds) + (rest >= (isField ? 1 : 500) ? 1 : 0)

@@ -106,7 +106,7 @@ extension Lifetime {
         case .dropped: (.dropped, nil)
         case .kept: (.kept, nil)
         case .lasting(let milliseconds): (.lasting, milliseconds)
-        case .until(let moment): (.until, moment.milliseconds)
+        case .until(let time): (.until, time.milliseconds)
         }
     }
 }

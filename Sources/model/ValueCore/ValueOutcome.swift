@@ -11,22 +11,22 @@ public struct ValueOutcome: Hashable, Sendable {
     }
 
     public var effect = Effect.unchanged
-    public var answer: ValueAnswer
+    public var response: ValueResponse
     /// The responses to the updates of hash fields, in their order.
-    public var fields: [ValueAnswer] = []
+    public var fields: [ValueResponse] = []
 
-    init(_ answer: ValueAnswer) { self.answer = answer }
+    init(_ response: ValueResponse) { self.response = response }
 
     public static func claimed(by table: TableID) -> ValueOutcome {
         var id = ByteWriter()
         id.write(table)
-        var outcome = ValueOutcome(ValueAnswer(existed: false))
+        var outcome = ValueOutcome(ValueResponse(existed: false))
         outcome.effect = .put(NewValue(kind: .table, content: id.take()))
         return outcome
     }
 }
 
-public struct ValueAnswer: Hashable, Sendable {
+public struct ValueResponse: Hashable, Sendable {
     /// Whether there was a value. It is meaningless if the update did not read the record.
     public var existed: Bool
     /// Whether the update's conditions held.
@@ -68,15 +68,15 @@ public struct ValueAnswer: Hashable, Sendable {
     /// Reads a response, and returns its value separately, without copying it.
     public static func read(
         _ reader: inout ByteReader
-    ) throws(DatabaseError) -> (answer: ValueAnswer, value: UnsafeRawBufferPointer?) {
+    ) throws(DatabaseError) -> (answer: ValueResponse, value: UnsafeRawBufferPointer?) {
         let flags = try reader.readUInt8()
         guard flags < 16 else {
             throw DatabaseError(.malformed, "protocol error: invalid response flags \(flags)")
         }
-        var answer = ValueAnswer(existed: flags & Self.existedFlag != 0)
-        answer.isMet = flags & Self.unmetFlag == 0
-        answer.isOver = flags & Self.overFlag != 0
-        answer.isLarge = flags & Self.largeFlag != 0
-        return (answer, try reader.readBool() ? try reader.readSlice() : nil)
+        var response = ValueResponse(existed: flags & Self.existedFlag != 0)
+        response.isMet = flags & Self.unmetFlag == 0
+        response.isOver = flags & Self.overFlag != 0
+        response.isLarge = flags & Self.largeFlag != 0
+        return (response, try reader.readBool() ? try reader.readSlice() : nil)
     }
 }

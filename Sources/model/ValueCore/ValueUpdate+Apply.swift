@@ -9,14 +9,14 @@ extension ValueUpdate {
         to present: StoredValue?, at time: Timestamp, isField: Bool
     ) throws(DatabaseError) -> ValueOutcome {
         let present = present.flatMap { $0.isOver(at: time) ? nil : $0 }
-        var outcome = ValueOutcome(ValueAnswer(existed: present != nil))
+        var outcome = ValueOutcome(ValueResponse(existed: present != nil))
         if options.contains(.answersValue) {
-            outcome.answer.value = present.map { Bytes($0.content) }
+            outcome.response.value = present.map { Bytes($0.content) }
         }
         let old = present?.deadline ?? .never
         let deadline = lifetime.deadline(after: old, at: time)
         guard options.allow(valueThere: present != nil), options.allow(deadline, after: old) else {
-            outcome.answer.isMet = false
+            outcome.response.isMet = false
             return outcome
         }
 
@@ -31,24 +31,24 @@ extension ValueUpdate {
             return outcome
         case .add(let increment):
             content = try sum(present, increment, isField: isField)
-            outcome.answer.value = content
+            outcome.response.value = content
         case .addDecimal(let increment):
             content = try sum(present, increment, isField: isField)
-            outcome.answer.value = content
+            outcome.response.value = content
         case .append(let bytes):
             content = try spliced(present, bytes, at: present?.content.count ?? 0)
-            outcome.answer.value = Bytes("\(content.count)".utf8)
+            outcome.response.value = Bytes("\(content.count)".utf8)
         case .overwrite(let offset, let bytes):
             guard !bytes.isEmpty else {
-                outcome.answer.value = Bytes("\(present?.content.count ?? 0)".utf8)
+                outcome.response.value = Bytes("\(present?.content.count ?? 0)".utf8)
                 return outcome
             }
             content = try spliced(present, bytes, at: Int(offset))
-            outcome.answer.value = Bytes("\(content.count)".utf8)
+            outcome.response.value = Bytes("\(content.count)".utf8)
         }
 
         if lifetime.isOver(at: time) {
-            outcome.answer.isOver = true
+            outcome.response.isOver = true
             outcome.effect = .removed
         } else {
             outcome.effect = .put(NewValue(deadline: deadline, content: content))

@@ -16,7 +16,7 @@ public enum Lifetime: Hashable, Sendable {
         case .dropped: .never
         case .kept: old
         case .lasting(let milliseconds): time + milliseconds
-        case .until(let moment): moment
+        case .until(let instant): instant
         }
     }
 
@@ -25,7 +25,7 @@ public enum Lifetime: Hashable, Sendable {
         switch self {
         case .dropped, .kept: false
         case .lasting(let milliseconds): milliseconds == 0
-        case .until(let moment): moment <= time
+        case .until(let instant): instant <= time
         }
     }
 }

@@ -203,7 +203,7 @@ public final class AdminServer: @unchecked Sendable {
         func start(_ key: UnsafeRawPointer?, _ chain: UnsafeRawPointer?) -> OpaquePointer? {
             rangekeeper_mhd_start(
                 copy, Self.connectionsMax, Self.connectionTimeoutSeconds,
-                Self.connectionMemoryBytes, Self.answer, argument, Self.completed, Self.notified,
+                Self.connectionMemoryBytes, Self.result, argument, Self.completed, Self.notified,
                 key?.assumingMemoryBound(to: CChar.self),
                 chain?.assumingMemoryBound(to: CChar.self))
         }
@@ -252,10 +252,10 @@ public final class AdminServer: @unchecked Sendable {
         // A socket that is closed with unread bytes resets the connection, and the answer may be lost.
         _ = recv(socket, nil, connectionMemoryBytes, Int32(MSG_TRUNC | MSG_DONTWAIT))
         let text = "this port speaks TLS: use https://\n"
-        let answer =
+        let response =
             "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: \(text.utf8.count)\r\n"
             + "Connection: close\r\n\r\n" + text
-        _ = Glibc.send(socket, answer, answer.utf8.count, Int32(MSG_NOSIGNAL | MSG_DONTWAIT))
+        _ = Glibc.send(socket, response, response.utf8.count, Int32(MSG_NOSIGNAL | MSG_DONTWAIT))
         shutdown(socket, Int32(SHUT_RDWR))
     }
 
@@ -300,7 +300,7 @@ public final class AdminServer: @unchecked Sendable {
         state!.pointee = nil
     }
 
-    private static let answer: MHD_AccessHandlerCallback = {
+    private static let result: MHD_AccessHandlerCallback = {
         argument, connection, path, method, _, data, uploadSize, state in
         let router = Unmanaged<Router>.fromOpaque(argument!).takeUnretainedValue()
         let method = String(cString: method!)
@@ -382,23 +382,23 @@ public final class AdminServer: @unchecked Sendable {
     }
 
     private static func send(
-        _ answer: AdminResponse, on connection: OpaquePointer?, allow: String? = nil
+        _ reply: AdminResponse, on connection: OpaquePointer?, allow: String? = nil
     ) -> MHD_Result {
-        var body = answer.body
+        var body = reply.body
         let response = body.withUnsafeMutableBytes { raw in
             MHD_create_response_from_buffer(
                 raw.count, raw.baseAddress, .RESPMEM_MUST_COPY)
         }
         guard let response else { return .NO }
         defer { MHD_destroy_response(response) }
-        MHD_add_response_header(response, "Content-Type", answer.contentType)
+        MHD_add_response_header(response, "Content-Type", reply.contentType)
         MHD_add_response_header(response, "Cache-Control", "no-store")
-        if let encoding = answer.contentEncoding {
+        if let encoding = reply.contentEncoding {
             MHD_add_response_header(response, "Content-Encoding", encoding)
             MHD_add_response_header(response, "Vary", "Accept, Accept-Encoding")
         }
-        for field in answer.fields { MHD_add_response_header(response, field.name, field.value) }
+        for field in reply.fields { MHD_add_response_header(response, field.name, field.value) }
         if let allow { MHD_add_response_header(response, "Allow", allow) }
-        return MHD_queue_response(connection, UInt32(answer.status), response)
+        return MHD_queue_response(connection, UInt32(reply.status), response)
     }
 }

@@ -31,7 +31,8 @@ public struct PlainPage {
             case .text(let text), .link(let text, nil): escaped(text)
             case .bad(let text): "<strong>\(escaped(text))</strong>"
             case .code(let text): "<code>\(escaped(text))</code>"
-            case .link(let text, let place?): "<a href=\"\(escaped(place))\">\(escaped(text))</a>"
+            case .link(let text, let location?):
+                "<a href=\"\(escaped(location))\">\(escaped(text))</a>"
             }
         }
     }
@@ -112,10 +113,10 @@ public struct PlainPage {
         return response
     }
 
-    /// "since 2031-05-04 01:13:06 UTC (4 min ago)". `moment`: by the monotonic clock; nil for the start of the process.
-    public static func since(_ moment: Instant?) -> String {
-        guard let moment else { return "since it started" }
-        let age = EventLoop.monotonicNow() - moment
+    /// "since 2031-05-04 01:13:06 UTC (4 min ago)". `instant`: by the monotonic clock; nil for the start of the process.
+    public static func since(_ instant: Instant?) -> String {
+        guard let instant else { return "since it started" }
+        let age = EventLoop.monotonicNow() - instant
         let seconds = age.count / 1_000_000_000
         let length =
             switch seconds {
@@ -161,9 +162,9 @@ extension AdminRequest {
 
 extension AdminResponse {
     /// Redirects the browser to the console.
-    public static func console(at place: String) -> AdminResponse {
-        var response = AdminResponse.text("the console is at \(place)\n", status: 307)
-        response.fields = [(name: "Location", value: place)]
+    public static func console(at location: String) -> AdminResponse {
+        var response = AdminResponse.text("the console is at \(location)\n", status: 307)
+        response.fields = [(name: "Location", value: location)]
         return response
     }
 }

@@ -23,9 +23,9 @@ public struct HostNetwork: Hashable, Sendable {
 
     public func contains(_ host: String) -> Bool {
         guard let other = Self.address(of: host) else { return false }
-        return (0..<16).allSatisfy { place in
-            let bits = min(8, max(0, prefixBits - 8 * place))
-            return (address[place] ^ other[place]) >> UInt8(8 - bits) == 0
+        return (0..<16).allSatisfy { index in
+            let bits = min(8, max(0, prefixBits - 8 * index))
+            return (address[index] ^ other[index]) >> UInt8(8 - bits) == 0
         }
     }
 

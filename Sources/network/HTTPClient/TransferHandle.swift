@@ -38,7 +38,7 @@ final class TransferHandle: @unchecked Sendable {
     }
 
     /// What libcurl's callback writes to during one request.
-    private final class Answer {
+    private final class Outcome {
         let easy: UnsafeMutableRawPointer
         let bytesMax: Int
         let receive: ((UnsafeRawBufferPointer) -> Bool)?
@@ -72,7 +72,7 @@ final class TransferHandle: @unchecked Sendable {
         receive: ((UnsafeRawBufferPointer) -> Bool)?, _ progress: (Int) -> Void
     ) throws(HTTPFailure) -> HTTPResponse {
         let handle = UnsafeMutableRawPointer(easy)
-        let answer = Answer(
+        let response = Outcome(
             easy: handle, bytesMax: request.responseBytesMax, receive: receive)
         var list: UnsafeMutablePointer<curl_slist>?
         for header in request.headers {
@@ -86,12 +86,12 @@ final class TransferHandle: @unchecked Sendable {
         var codes = options(request, security, headers: list)
         codes += [
             rk_curl_set_pointer(
-                handle, CURLOPT_WRITEDATA, Unmanaged.passUnretained(answer).toOpaque()),
+                handle, CURLOPT_WRITEDATA, Unmanaged.passUnretained(response).toOpaque()),
             rk_curl_set_sink(handle, CURLOPT_WRITEFUNCTION) { bytes, size, count, context in
                 guard let bytes, let context else { return 0 }
-                let answer = Unmanaged<Answer>.fromOpaque(context).takeUnretainedValue()
+                let response = Unmanaged<Outcome>.fromOpaque(context).takeUnretainedValue()
                 let piece = UnsafeRawBufferPointer(start: bytes, count: size * count)
-                return answer.take(piece) ? piece.count : 0
+                return response.take(piece) ? piece.count : 0
             },
         ]
         for code in codes where code != CURLE_OK { throw failure(code, request) }
@@ -112,20 +112,20 @@ final class TransferHandle: @unchecked Sendable {
                 progress(Int(rk_curl_received(handle)))
             }
         }
-        return try withExtendedLifetime(answer) { () throws(HTTPFailure) in
+        return try withExtendedLifetime(response) { () throws(HTTPFailure) in
             guard let ended else {
                 throw HTTPFailure(.connection, "\(Self.origin(request.url)): aborted")
             }
-            if answer.isTooLong {
+            if response.isTooLong {
                 throw HTTPFailure(
                     .response,
                     "\(Self.origin(request.url)): the response is longer than"
                         + " \(request.responseBytesMax) bytes")
             }
-            guard ended == CURLE_OK || answer.isEnough else { throw failure(ended, request) }
+            guard ended == CURLE_OK || response.isEnough else { throw failure(ended, request) }
             var tag: UnsafeMutablePointer<curl_header>?
             return HTTPResponse(
-                status: rk_curl_status(handle), body: answer.body,
+                status: rk_curl_status(handle), body: response.body,
                 date: UInt64(exactly: rk_curl_date(handle)),
                 hasEntityTag: curl_easy_header(handle, "ETag", 0, UInt32(CURLH_HEADER), -1, &tag)
                     == CURLHE_OK)

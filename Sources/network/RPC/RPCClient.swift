@@ -11,7 +11,7 @@ import WireProtocol
 public final class RPCClient {
     /// The peer's possible addresses, which are tried in turn until a connection lasts.
     private let addresses: [SocketAddress]
-    private var place = 0
+    private var index = 0
     /// The open connection; nil while there is none.
     public private(set) var connection: RPCConnection?
 
@@ -61,7 +61,7 @@ public final class RPCClient {
 
     private func dial() {
         current = RPCConnection(
-            dialling: addresses[place], transport: transport, hello: hello(), avoiding: avoided,
+            dialling: addresses[index], transport: transport, hello: hello(), avoiding: avoided,
             timeout: Self.connectTimeout, delegate: self)
     }
 }
@@ -87,7 +87,7 @@ extension RPCClient: RPCConnectionDelegate {
         if let openedAt, transport.loop.now - openedAt >= Self.delayMax {
             delay = Self.delayMin
         } else {
-            place = (place + 1) % addresses.count
+            index = (index + 1) % addresses.count
         }
         openedAt = nil
         if !isClosed {

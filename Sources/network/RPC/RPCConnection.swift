@@ -235,26 +235,28 @@ public final class RPCConnection {
             )
         }
         let isTool = greeting.role == .operatorTool || hello.role == .operatorTool
-        guard !isTool, !hello.levels.overlaps(greeting.levels) else { return nil }
-        let isOlder = greeting.levels.highest < hello.levels.lowest
+        guard !isTool, !hello.formatVersions.overlaps(greeting.formatVersions) else { return nil }
+        let isOlder = greeting.formatVersions.highest < hello.formatVersions.lowest
         let (old, new) = isOlder ? (greeting, hello) : (hello, greeting)
         return DatabaseError(
             .refused,
-            "\(old.name) supports format versions up to \(old.levels.highest), but \(new.name)"
-                + " requires \(new.levels.lowest) or higher: install a newer version for \(old.name)"
+            "\(old.name) supports format versions up to \(old.formatVersions.highest), but \(new.name)"
+                + " requires \(new.formatVersions.lowest) or higher: install a newer version for \(old.name)"
         )
     }
 
-    /// Disconnects a daemon that lacks format version `level`, which its handshake may predate.
-    public func closeIfOlder(than level: FormatVersion) {
-        guard let peer, peer.role != .operatorTool, peer.levels.highest < level.rawValue else {
+    /// Disconnects a daemon that lacks format version `formatVersion`, which its handshake may predate.
+    public func closeIfOlder(than formatVersion: FormatVersion) {
+        guard let peer, peer.role != .operatorTool,
+            peer.formatVersions.highest < formatVersion.rawValue
+        else {
             return
         }
         close(
             DatabaseError(
                 .refused,
-                "\(peer.name) supports format versions up to \(peer.levels.highest), but the"
-                    + " cluster is at \(level.rawValue): install a newer version for it"))
+                "\(peer.name) supports format versions up to \(peer.formatVersions.highest), but the"
+                    + " cluster is at \(formatVersion.rawValue): install a newer version for it"))
     }
 
     // MARK: Who speaks
@@ -487,12 +489,12 @@ extension RPCConnection: TCPConnectionDelegate {
     }
 
     private func receive(
-        _ kind: FrameKind, _ levels: FormatVersionRange?, _ body: UnsafeRawBufferPointer
+        _ kind: FrameKind, _ formatVersions: FormatVersionRange?, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         switch kind {
         case .hello:
             var reader = ByteReader(body)
-            let greeting = try Hello(from: &reader, levels: levels)
+            let greeting = try Hello(from: &reader, formatVersions: formatVersions)
             guard !isGreeted else {
                 throw DatabaseError(.malformed, "protocol error: the peer sent a second hello")
             }

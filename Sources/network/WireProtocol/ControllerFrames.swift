@@ -3,60 +3,63 @@
 import KVBase
 
 /// Whether the sending controller is active. If it is, nodes register and routers request the map.
-public struct ControllerStanding: Hashable, Sendable {
-    public var isActing: Bool
+public struct ControllerRole: Hashable, Sendable {
+    public var isActive: Bool
     /// The active controller as far as the sender knows, or empty.
-    public var acting: String
+    public var activeController: String
     public var address: String
     /// Sent only by the active controller, and only to peers that know format versions.
-    public var levels: Levels?
-    /// Whether routers should send `clientHeat`. It follows `levels`, and is false if absent.
+    public var formatVersions: FormatVersions?
+    /// Whether routers should send `clientHeat`. It follows `formatVersions`, and is false if absent.
     public var takesClientHeat = false
     /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent last, and only
-    /// with `levels` and while it is set.
+    /// with `formatVersions` and while it is set.
     public var copyRate: UInt64?
 
-    public struct Levels: Hashable, Sendable {
+    public struct FormatVersions: Hashable, Sendable {
         /// The controller's term. Announcements from earlier terms are ignored.
         public var term: Term
-        public var inForce: FormatVersion
+        public var finalized: FormatVersion
         /// The number of the running upgrade finalization, or 0. A node marks its disks for the
         /// next format version, and then reports this number.
         public var closing: UInt64
 
-        public init(term: Term, inForce: FormatVersion, closing: UInt64 = 0) {
+        public init(term: Term, finalized: FormatVersion, closing: UInt64 = 0) {
             self.term = term
-            self.inForce = inForce
+            self.finalized = finalized
             self.closing = closing
         }
     }
 
-    public init(isActing: Bool, acting: String, address: String, levels: Levels? = nil) {
-        self.isActing = isActing
-        self.acting = acting
+    public init(
+        isActive: Bool, activeController: String, address: String,
+        formatVersions: FormatVersions? = nil
+    ) {
+        self.isActive = isActive
+        self.activeController = activeController
         self.address = address
-        self.levels = levels
+        self.formatVersions = formatVersions
     }
 
     public func encode(into writer: inout ByteWriter) {
-        writer.write(isActing)
-        writer.write(acting)
+        writer.write(isActive)
+        writer.write(activeController)
         writer.write(address)
-        guard let levels else { return }
-        writer.write(levels.term)
-        writer.write(levels.inForce.rawValue)
-        writer.write(levels.closing)
+        guard let formatVersions else { return }
+        writer.write(formatVersions.term)
+        writer.write(formatVersions.finalized.rawValue)
+        writer.write(formatVersions.closing)
         writer.write(takesClientHeat)
         if let copyRate { writer.write(copyRate) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
-        isActing = try reader.readBool()
-        acting = try reader.readString()
+        isActive = try reader.readBool()
+        activeController = try reader.readString()
         address = try reader.readString()
         if !reader.isAtEnd {
-            levels = Levels(
-                term: try reader.read(), inForce: try reader.readEnum(),
+            formatVersions = FormatVersions(
+                term: try reader.read(), finalized: try reader.readEnum(),
                 closing: try reader.readUInt64())
         }
         if !reader.isAtEnd { takesClientHeat = try reader.readBool() }

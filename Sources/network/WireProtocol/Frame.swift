@@ -42,13 +42,13 @@ public enum FrameKind: UInt8, Sendable {
     case shardRead = 21
     case shardRecords = 22
     /// Operator tool to node: requests its inventory (no body). The response is a frame with the
-    /// head of `NodeHoldings`, one for each `ReplicaHolding`, and an empty one.
+    /// head of `NodeInventory`, one for each `ReplicaInventory`, and an empty one.
     case holdingsRequest = 23
     case holdings = 24
     /// Node to router, no body: the last frame before a clean shutdown. Requests without a response
     /// by now were not executed, and never will be.
     case finished = 25
-    /// Controller to node or router: whether it is active, or else who is (`ControllerStanding`).
+    /// Controller to node or router: whether it is active, or else who is (`ControllerRole`).
     case standing = 40
     /// Controller to controller: names the sender and the replica that it wants to reach
     /// (`ControllerIntroduction`). That replica responds with its id.
@@ -130,15 +130,15 @@ public enum Frame {
     /// Starts a frame, and returns the offset to pass to `end` after the body. Only a hello has
     /// `levels`, in two header bytes that the first release ignores.
     public static func begin(
-        _ kind: FrameKind, levels: FormatVersionRange? = nil, in writer: inout ByteWriter
+        _ kind: FrameKind, formatVersions: FormatVersionRange? = nil, in writer: inout ByteWriter
     ) -> Int {
         let start = writer.count
         writer.write(UInt32(0))
         writer.write(UInt32(0))
         writer.write(kind.rawValue)
         writer.write(version)
-        writer.write(levels?.highest ?? 0)
-        writer.write(levels?.lowest ?? 0)
+        writer.write(formatVersions?.highest ?? 0)
+        writer.write(formatVersions?.lowest ?? 0)
         return start
     }
 
@@ -184,10 +184,10 @@ public enum Frame {
             error.reason = .checksumMismatch
             throw error
         }
-        let levels =
+        let formatVersions =
             buffer[10] > 0 ? FormatVersionRange(lowest: buffer[11], highest: buffer[10]) : nil
         let body = UnsafeRawBufferPointer(rebasing: buffer[headerByteCount..<total])
-        return (kind, levels, body, total)
+        return (kind, formatVersions, body, total)
     }
 
     /// Bytes the frame at the start of `buffer` needs in all, once its header is there.
@@ -225,7 +225,7 @@ public struct Hello: Hashable, Sendable {
     /// The sender's program version, for display. Empty for the first release.
     public var version: String
     /// The format versions that the sender supports, starting at its cluster's finalized version.
-    public var levels: FormatVersionRange
+    public var formatVersions: FormatVersionRange
     /// A node or router sends `telemetry` frames; a controller accepts them.
     public var supportsTelemetry: Bool
 
@@ -235,7 +235,7 @@ public struct Hello: Hashable, Sendable {
 
     public init(
         role: Role, cluster: UInt64, node: NodeID = .none, expects: NodeID = .none, name: String,
-        addresses: [String] = [], version: String = "", levels: FormatVersionRange = .own(),
+        addresses: [String] = [], version: String = "", formatVersions: FormatVersionRange = .own(),
         supportsTelemetry: Bool = false
     ) {
         precondition(addresses.count <= Self.addressesMax)
@@ -246,12 +246,12 @@ public struct Hello: Hashable, Sendable {
         self.name = name
         self.addresses = addresses
         self.version = version
-        self.levels = levels
+        self.formatVersions = formatVersions
         self.supportsTelemetry = supportsTelemetry
     }
 
     public func append(to writer: inout ByteWriter) {
-        let start = Frame.begin(.hello, levels: levels, in: &writer)
+        let start = Frame.begin(.hello, formatVersions: formatVersions, in: &writer)
         writer.write(role.rawValue)
         writer.write(cluster)
         writer.write(node)
@@ -266,8 +266,10 @@ public struct Hello: Hashable, Sendable {
     }
 
     /// Reads the body of a frame whose header says `levels`.
-    public init(from reader: inout ByteReader, levels: FormatVersionRange?) throws(DatabaseError) {
-        self.levels = levels ?? .first
+    public init(from reader: inout ByteReader, formatVersions: FormatVersionRange?)
+        throws(DatabaseError)
+    {
+        self.formatVersions = formatVersions ?? .first
         role = try reader.readEnum()
         cluster = try reader.readUInt64()
         node = try reader.read()

@@ -18,15 +18,15 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// `level` is the receiver's highest format version. Below 4 it gets no stamps, and so cannot
+    /// `formatVersion` is the receiver's highest format version. Below 4 it gets no stamps, and so cannot
     /// bound its staleness. Below 5 it gets no brief heartbeats, and so promises longer than
     /// needed.
-    public func encode(into writer: inout ByteWriter, for level: FormatVersion) {
+    public func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
         writer.writeRaw(
             bytesOf: (
                 group.rawValue.littleEndian, from.rawValue.littleEndian, to.rawValue.littleEndian
             ))
-        message.encode(into: &writer, for: level)
+        message.encode(into: &writer, for: formatVersion)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -38,7 +38,7 @@ public struct PeerMessage: Hashable, Sendable {
 }
 
 extension Message {
-    func encode(into writer: inout ByteWriter, for level: FormatVersion) {
+    func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
         switch self {
         case .voteRequest(let term, let last, let isPreVote, let leaseReleased):
             writer.write(UInt8(1))
@@ -70,9 +70,9 @@ extension Message {
             writer.write(match)
             writer.write(hint)
         case .heartbeat(let term, let commit, let sentAt, let round, let heard, let isBrief):
-            let heard = level >= .consistencyLevels ? heard : nil
+            let heard = formatVersion >= .consistencyLevels ? heard : nil
             let kinds: (plain: UInt8, withStamp: UInt8) =
-                isBrief && level >= .briefLeases ? (11, 12) : (5, 9)
+                isBrief && formatVersion >= .briefLeases ? (11, 12) : (5, 9)
             writer.write(heard == nil ? kinds.plain : kinds.withStamp)
             writer.writeRaw(
                 bytesOf: (
@@ -82,7 +82,7 @@ extension Message {
             if let heard { writer.write(heard) }
         case .heartbeatResponse(
             let term, let accepted, let sentAt, let round, let match, let stamp):
-            let stamp = level >= .consistencyLevels ? stamp : nil
+            let stamp = formatVersion >= .consistencyLevels ? stamp : nil
             writer.write(UInt8(stamp == nil ? 6 : 10))
             writer.write(term)
             writer.write(accepted)

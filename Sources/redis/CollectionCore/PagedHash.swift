@@ -136,7 +136,7 @@ public struct PagedHash {
 
     // MARK: Changing
 
-    public mutating func apply(_ update: FieldUpdate) throws(DatabaseError) -> ValueAnswer {
+    public mutating func apply(_ update: FieldUpdate) throws(DatabaseError) -> ValueResponse {
         try apply(
             update.update, to: ByteSlice(update.name), until: nil,
             sequencer: isVersioned ? sequencerOfWrites() : nil)
@@ -192,7 +192,7 @@ public struct PagedHash {
     private mutating func apply(
         _ update: ValueUpdate, to name: ByteSlice, until deadline: Timestamp?, sequencer: Sequencer?
     )
-        throws(DatabaseError) -> ValueAnswer
+        throws(DatabaseError) -> ValueResponse
     {
         let key = MemberKey.of(name)
         let cursor = try record.primary.seek(key)
@@ -210,7 +210,7 @@ public struct PagedHash {
         switch outcome.effect {
         case .unchanged: break
         case .removed:
-            guard let old, outcome.answer.existed else { break }
+            guard let old, outcome.response.existed else { break }
             try record.primary.remove(at: cursor.position)
             if isVersioned { try record.secondary.remove(existing: Self.namePrefix + name) }
             try moveDeadline(of: name, from: old.deadline, to: .never)
@@ -226,7 +226,7 @@ public struct PagedHash {
             }
             try moveDeadline(of: name, from: old?.deadline ?? .never, to: deadline)
         }
-        return outcome.answer
+        return outcome.response
     }
 
     private func checkSize(name: Int, value: Int) throws(DatabaseError) {

@@ -88,10 +88,12 @@ public enum KeyTransfer {
         deadline == .never ? .dropped : .until(deadline)
     }
 
-    private static func spec(_ name: String, arity: Int, _ rights: TablePermissions) -> CommandSpec
+    private static func spec(_ name: String, arity: Int, _ permissions: TablePermissions)
+        -> CommandSpec
     {
         CommandSpec(
-            name: name, arity: arity, group: .rangekeeper, access: .names(rights), keyPosition: 1,
+            name: name, arity: arity, group: .rangekeeper, access: .names(permissions),
+            keyPosition: 1,
             summary: "")
     }
 }

@@ -97,7 +97,7 @@ public struct Hub: Sendable {
         case .subscribe(let client, let kind, let names):
             work += names.count * Self.entryWork
             let subscriber = Self.subscriber(router, client)
-            try checkRoom(for: names, kind, subscriber)
+            try checkSpace(for: names, kind, subscriber)
             for name in names { index.insert(name, kind, for: subscriber) }
             return .counts([])
         case .unsubscribe(let client, let kind, let listed):
@@ -144,7 +144,7 @@ public struct Hub: Sendable {
     }
 
     /// A request subscribes to all of its names or to none.
-    private func checkRoom(
+    private func checkSpace(
         for names: [Bytes], _ kind: SubscriptionKind, _ subscriber: SubscriptionIndex.Subscriber
     ) throws(DatabaseError) {
         let added = Set(names.filter { !index.contains($0, kind, for: subscriber) })

@@ -26,8 +26,8 @@ extension DatabaseError {
 }
 
 extension ParsedCommand {
-    public func database(_ place: Int) throws(DatabaseError) -> DatabaseID {
-        guard let index = integer(place) else { throw .notAnInteger }
+    public func database(_ position: Int) throws(DatabaseError) -> DatabaseID {
+        guard let index = integer(position) else { throw .notAnInteger }
         guard let database = DatabaseID(Int(index)) else {
             throw DatabaseError(.invalidRequest, "DB index is out of range")
         }

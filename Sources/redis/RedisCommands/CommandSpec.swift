@@ -50,7 +50,7 @@ public struct CommandSpec: Sendable {
     /// Allowed before authentication.
     public var isOpen: Bool
     /// The syntax: capitals are literal, `[x]` is optional, `x [x ...]` repeats.
-    public var form: String
+    public var syntax: String
     public var summary: String
     /// Whether the options make a write return data of its key.
     public var alsoReads: (@Sendable (ParsedCommand) -> Bool)?
@@ -58,7 +58,7 @@ public struct CommandSpec: Sendable {
     public init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
         lastKeyPosition: Int? = nil, keyStep: Int = 1, needsLoggedUpdates: Bool = false,
-        isBarrier: Bool = false, isOpen: Bool = false, form: String = "", summary: String,
+        isBarrier: Bool = false, isOpen: Bool = false, syntax: String = "", summary: String,
         readOption: StaticString? = nil
     ) {
         self.name = name
@@ -71,7 +71,7 @@ public struct CommandSpec: Sendable {
         self.needsLoggedUpdates = needsLoggedUpdates
         self.isBarrier = isBarrier
         self.isOpen = isOpen
-        self.form = form
+        self.syntax = syntax
         self.summary = summary
         guard let readOption else { return }
         // Options follow the required arguments.
@@ -100,16 +100,18 @@ public struct CommandSpec: Sendable {
 
     /// The permissions required on a key, numbered from 0.
     @inlinable
-    public func rights(onName number: Int) -> TablePermissions {
+    public func permissions(onName number: Int) -> TablePermissions {
         switch access {
-        case .names(let rights, _), .everywhere(let rights): rights
+        case .names(let permissions, _), .everywhere(let permissions): permissions
         case .pair(let first, let second): number == 0 ? first : second
         case .nothing, .allNames, .clients, .role: []
         }
     }
 
     public var isWrite: Bool {
-        !rights(onName: 0).union(rights(onName: 1)).isDisjoint(with: [.write, .create, .drop])
+        !permissions(onName: 0).union(permissions(onName: 1)).isDisjoint(with: [
+            .write, .create, .drop,
+        ])
     }
 
     /// Creates its hash or table if that is missing.

@@ -6,16 +6,16 @@ import ValueCore
 
 /// How a number expresses an expiry time.
 struct ExpiryUnit: Equatable {
-    static let seconds = ExpiryUnit(isMoment: false, inSeconds: true)
-    static let milliseconds = ExpiryUnit(isMoment: false, inSeconds: false)
-    static let unixSeconds = ExpiryUnit(isMoment: true, inSeconds: true)
-    static let unixMilliseconds = ExpiryUnit(isMoment: true, inSeconds: false)
+    static let seconds = ExpiryUnit(isPointInTime: false, inSeconds: true)
+    static let milliseconds = ExpiryUnit(isPointInTime: false, inSeconds: false)
+    static let unixSeconds = ExpiryUnit(isPointInTime: true, inSeconds: true)
+    static let unixMilliseconds = ExpiryUnit(isPointInTime: true, inSeconds: false)
 
     /// Later than any clock, in Unix milliseconds. A TTL must not overflow when it is added.
     private static let clockMax: Int64 = 1 << 42
 
     /// Counts from 1970, not from now.
-    var isMoment: Bool
+    var isPointInTime: Bool
     var inSeconds: Bool
 
     var argumentName: String { inSeconds ? "seconds" : "milliseconds" }
@@ -26,10 +26,10 @@ struct ExpiryUnit: Equatable {
     ) throws(DatabaseError) -> Lifetime {
         let (milliseconds, overflow) = count.multipliedReportingOverflow(by: inSeconds ? 1_000 : 1)
         guard count >= least, !overflow,
-            milliseconds <= (isMoment ? latest : latest - Self.clockMax)
+            milliseconds <= (isPointInTime ? latest : latest - Self.clockMax)
         else { throw DatabaseError(.invalidRequest, "invalid expire time in '\(name)' command") }
         let number = UInt64(max(0, milliseconds))
-        return isMoment ? .until(Timestamp(milliseconds: number)) : .lasting(number)
+        return isPointInTime ? .until(Timestamp(milliseconds: number)) : .lasting(number)
     }
 }
 

@@ -26,8 +26,8 @@ enum KeyCursor {
         guard text.first == UInt8(ascii: "k"), text.count % 2 == 1 else { return nil }
         var key: Bytes = []
         key.reserveCapacity(text.count / 2)
-        for place in stride(from: 1, to: text.count, by: 2) {
-            guard let high = nibble(text[place]), let low = nibble(text[place + 1]) else {
+        for index in stride(from: 1, to: text.count, by: 2) {
+            guard let high = nibble(text[index]), let low = nibble(text[index + 1]) else {
                 return nil
             }
             key.append(high << 4 | low)

@@ -50,9 +50,9 @@ extension RESPWriter {
         _ value: UInt64, digits: Int, into text: UnsafeMutableRawBufferPointer, at offset: Int
     ) {
         var rest = value
-        for place in stride(from: offset + digits - 1, through: offset, by: -1) {
+        for index in stride(from: offset + digits - 1, through: offset, by: -1) {
             let digit = UInt8(rest & 15)
-            text[place] = digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10
+            text[index] = digit < 10 ? UInt8(ascii: "0") + digit : UInt8(ascii: "a") + digit - 10
             rest >>= 4
         }
     }

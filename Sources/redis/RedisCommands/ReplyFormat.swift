@@ -60,10 +60,11 @@ enum Replies {
     static let isApplied: ReplyFormat.Element = { $1.integer($0.isApplied ? 1 : 0) }
 
     static func expiry(_ unit: ExpiryUnit, isField: Bool) -> ReplyFormat.Element {
-        let query = TTLQuery(asksMoment: unit.isMoment, inSeconds: unit.inSeconds, isField: isField)
+        let query = TTLQuery(
+            asksMoment: unit.isPointInTime, inSeconds: unit.inSeconds, isField: isField)
         return { (result, writer) throws(DatabaseError) in
             // The node found the value alive, even if `now` is from a clock that is ahead.
-            writer.integer(try query.answer(result.stored, at: min(result.now!, result.deadline)))
+            writer.integer(try query.response(result.stored, at: min(result.now!, result.deadline)))
         }
     }
 }

@@ -21,26 +21,26 @@ public struct ScanOptions {
     {
         hasValues = isOfFields
         var patternText: Bytes?
-        var place = start
-        while place < command.count {
-            if isOfFields, command.argument(place, is: "NOVALUES") {
+        var index = start
+        while index < command.count {
+            if isOfFields, command.argument(index, is: "NOVALUES") {
                 hasValues = false
-                place += 1
+                index += 1
                 continue
             }
-            guard place + 1 < command.count else { throw .syntax }
-            if command.argument(place, is: "MATCH") {
-                patternText = command.bytes(place + 1)
-            } else if command.argument(place, is: "COUNT"),
-                let wanted = command.integer(place + 1), wanted > 0
+            guard index + 1 < command.count else { throw .syntax }
+            if command.argument(index, is: "MATCH") {
+                patternText = command.bytes(index + 1)
+            } else if command.argument(index, is: "COUNT"),
+                let wanted = command.integer(index + 1), wanted > 0
             {
                 count = Int(min(wanted, Int64(Limits.listPageMax)))
-            } else if isOfKeys, command.argument(place, is: "TYPE") {
-                typeName = command.text(place + 1).lowercased()
+            } else if isOfKeys, command.argument(index, is: "TYPE") {
+                typeName = command.text(index + 1).lowercased()
             } else {
                 throw .syntax
             }
-            place += 2
+            index += 2
         }
         if let patternText { pattern = try GlobPattern(validating: patternText) }
     }

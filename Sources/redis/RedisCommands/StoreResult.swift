@@ -8,7 +8,7 @@ import ValueCore
 public struct StoreResult {
     /// Whether the value exists or, for a write, existed before it.
     public var exists: Bool
-    /// What a read found, or `ValueAnswer.value` of an update.
+    /// What a read found, or `ValueResponse.value` of an update.
     public var value: UnsafeRawBufferPointer?
     public var kind = ValueKind.string
     public var deadline = Timestamp.never
@@ -39,19 +39,19 @@ public struct StoreResult {
     }
 
     @inlinable
-    public init(_ answer: ValueAnswer, value: UnsafeRawBufferPointer?) {
-        self.init(exists: answer.existed, value: value, isApplied: answer.isMet)
-        isExpired = answer.isOver
+    public init(_ response: ValueResponse, value: UnsafeRawBufferPointer?) {
+        self.init(exists: response.existed, value: value, isApplied: response.isMet)
+        isExpired = response.isOver
     }
 
     var stored: StoredValue? {
         value.map { StoredValue(kind: kind, deadline: deadline, content: $0) }
     }
 
-    var answer: ValueAnswer {
-        var answer = ValueAnswer(existed: exists)
-        answer.isMet = isApplied
-        answer.isOver = isExpired
-        return answer
+    var response: ValueResponse {
+        var response = ValueResponse(existed: exists)
+        response.isMet = isApplied
+        response.isOver = isExpired
+        return response
     }
 }

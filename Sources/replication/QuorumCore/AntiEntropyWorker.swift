@@ -88,7 +88,7 @@ public struct AntiEntropyWorker: Sendable {
 
     public let shard: ShardID
     private let range: KeyRange
-    private let terms: QuorumPolicy
+    private let policy: QuorumPolicy
     private let tuning: Tuning
     private var placement: QuorumPlacement
     private var job: Job?
@@ -98,7 +98,7 @@ public struct AntiEntropyWorker: Sendable {
     private var hintsAt = Instant.origin
     private var rounds: RoundSchedule
     /// The placement's hint replicas, starting with the one that has waited longest for a job.
-    private var substituteQueue: [ReplicaID]
+    private var hintReplicaQueue: [ReplicaID]
     /// Counts the jobs that choose among owners, so that each retry chooses others.
     private var turn = 0
     /// The newest tombstone at the latest sample, and at a sample at least `deleteAge` earlier.
@@ -122,15 +122,15 @@ public struct AntiEntropyWorker: Sendable {
     private var restingSince: Instant?
 
     public init(
-        of range: KeyRange, _ shard: ShardID, terms: QuorumPolicy, placement: QuorumPlacement,
+        of range: KeyRange, _ shard: ShardID, policy: QuorumPolicy, placement: QuorumPlacement,
         tuning: Tuning = Tuning(), now: Instant
     ) {
         self.range = range
         self.shard = shard
-        self.terms = terms
+        self.policy = policy
         self.placement = placement
         self.tuning = tuning
-        substituteQueue = placement.substitutes
+        hintReplicaQueue = placement.hintReplicas
         sampled = (now, .zero)
         rounds = RoundSchedule(placement, tuning: tuning, now: now)
         uncopied = range
@@ -150,7 +150,7 @@ public struct AntiEntropyWorker: Sendable {
         job = nil
         restingSince = nil
         opened = []
-        substituteQueue = placement.substitutes
+        hintReplicaQueue = placement.hintReplicas
         uncopied = range
         isFilled = false
     }
@@ -164,7 +164,7 @@ public struct AntiEntropyWorker: Sendable {
             rounds.fail(for: [], now: now)
         }
         // It may come back with less than it was given. Once it agrees to the floor, that would count as deleted.
-        if let newcomer = placement.newcomer, replicas.contains(newcomer) {
+        if let joiningOwner = placement.joiningOwner, replicas.contains(joiningOwner) {
             job = nil
             isFilled = false
         }
@@ -197,14 +197,14 @@ public struct AntiEntropyWorker: Sendable {
 
     /// Handles the response to a `send`. Pass `.notTaken` if the request could not be sent.
     public mutating func receive(
-        _ answer: QuorumAnswer, now: Instant, into effects: inout [Effect]
+        _ response: QuorumReply, now: Instant, into effects: inout [Effect]
     ) {
-        guard let place = job?.questions.firstIndex(where: { $0.number == answer.number }),
-            let question = job?.questions[place]
+        guard let index = job?.questions.firstIndex(where: { $0.number == response.number }),
+            let question = job?.questions[index]
         else { return }
-        switch (question.content, answer.content) {
+        switch (question.content, response.content) {
         case (.key, .key(let reply)):
-            job?.questions.remove(at: place)
+            job?.questions.remove(at: index)
             hear(reply, to: question, now: now, into: &effects)
         case (.copies, .key(.stored)):
             forget(question, now: now)
@@ -251,16 +251,16 @@ public struct AntiEntropyWorker: Sendable {
         func begin(_ purpose: Purpose, _ round: RangeRound? = nil) {
             job = Job(purpose: purpose, progressAt: now, round: round)
         }
-        if let newcomer = placement.newcomer {
+        if let joiningOwner = placement.joiningOwner {
             guard !isFilled else { return }
             turn += 1
             let readers = placement.readers
             let turned = readers.indices.map { readers[(turn + $0) % readers.count] }
             // Mostly it comes for an owner that is dead.
             let reached = turned.filter { !rounds.away.contains($0) }
-            let wanted = terms.among(readers.count).reads
+            let wanted = policy.among(readers.count).reads
             let sources = Array((reached.count < wanted ? turned : reached).prefix(wanted))
-            begin(.fill, RangeRound(filling: newcomer, from: sources))
+            begin(.fill, RangeRound(filling: joiningOwner, from: sources))
             job?.copy =
                 resumesCopies
                 ? RangeCopy(resuming: range, from: sources) : RangeCopy(of: uncopied, from: sources)
@@ -270,24 +270,24 @@ public struct AntiEntropyWorker: Sendable {
         // Neither hint replicas nor owners can starve the others.
         if now >= hintsAt, hintsAt <= rounds.dueAt {
             let present = placement.owners.filter { !rounds.away.contains($0) }
-            let next = substituteQueue.firstIndex { substitute in
+            let next = hintReplicaQueue.firstIndex { hintReplica in
                 // A hint replica forgets only what all owners have.
-                !rounds.away.contains(substitute)
-                    && (opened.contains(substitute)
+                !rounds.away.contains(hintReplica)
+                    && (opened.contains(hintReplica)
                         ? present == placement.owners : !present.isEmpty)
             }
             if let next {
-                let substitute = substituteQueue.remove(at: next)
-                substituteQueue.append(substitute)
-                guard opened.contains(substitute) else {
+                let hintReplica = hintReplicaQueue.remove(at: next)
+                hintReplicaQueue.append(hintReplica)
+                guard opened.contains(hintReplica) else {
                     turn += 1
                     let owner = present[turn % present.count]
                     hintsAt = now + tuning.patience
-                    return begin(.open(substitute), RangeRound(opening: substitute, from: owner))
+                    return begin(.open(hintReplica), RangeRound(opening: hintReplica, from: owner))
                 }
                 // Serve them in turn, each once per interval.
                 hintsAt = now + Nanoseconds(tuning.hintsInterval.count / UInt64(opened.count))
-                return begin(.deliver(from: substitute))
+                return begin(.deliver(from: hintReplica))
             }
         }
         if let round = rounds.next(in: placement, floor: oldDelete, now: now) {
@@ -307,7 +307,7 @@ public struct AntiEntropyWorker: Sendable {
         case .fill:
             isFilled = true
             effects.append(.filled)
-        case .open(let substitute): opened.append(substitute)
+        case .open(let hintReplica): opened.append(hintReplica)
         case .deliver: break
         case .compare(let owners):
             rounds.didCompare(owners, in: placement)
@@ -321,9 +321,9 @@ public struct AntiEntropyWorker: Sendable {
         while let job {
             repair(now: now, into: &effects)
             guard self.job?.repairing.isEmpty == true, self.job?.due.isEmpty == true else { return }
-            if case .deliver(let substitute) = job.purpose {
+            if case .deliver(let hintReplica) = job.purpose {
                 guard !job.hasAllKept else { return end(job.purpose, into: &effects) }
-                return ask(.kept(after: job.lastKept), [substitute], now: now, into: &effects)
+                return ask(.kept(after: job.lastKept), [hintReplica], now: now, into: &effects)
             }
             guard let round = job.round, let step = round.step else {
                 return end(job.purpose, into: &effects)
@@ -332,9 +332,9 @@ public struct AntiEntropyWorker: Sendable {
                 return ask(.step(step), round.waiting, now: now, into: &effects)
             }
             guard mayGoOn(now: now) else { return }
-            if let newcomer = placement.newcomer,
+            if let joiningOwner = placement.joiningOwner,
                 let (content, replicas) = self.job?.copy?.question(
-                    to: newcomer, bytesMax: pageBytes)
+                    to: joiningOwner, bytesMax: pageBytes)
             {
                 return ask(content, replicas, now: now, into: &effects)
             }
@@ -399,9 +399,9 @@ public struct AntiEntropyWorker: Sendable {
             mayGoOn(now: now), let next = job?.due.popLast()
         {
             var members = job?.comparison?.members ?? placement.owners
-            if case .deliver(let substitute) = job?.purpose { members.append(substitute) }
+            if case .deliver(let hintReplica) = job?.purpose { members.append(hintReplica) }
             let operation = QuorumOperation(
-                .repair(members), terms: terms, placement: placement, patience: tuning.patience,
+                .repair(members), policy: policy, placement: placement, patience: tuning.patience,
                 deadline: now + tuning.silenceMax, now: now)
             job?.repairing.append(KeyRepair(kept: next, operation: operation))
             step(next.key, now: now, into: &effects) { operation, _, wanted in
@@ -428,11 +428,11 @@ public struct AntiEntropyWorker: Sendable {
             inout QuorumOperation, inout QuorumOperation.Clock, inout [QuorumOperation.Effect]
         ) -> Void
     ) {
-        guard let place = job?.repairing.firstIndex(where: { $0.kept.key == key }) else { return }
+        guard let index = job?.repairing.firstIndex(where: { $0.kept.key == key }) else { return }
         // A repair issues no sequencers.
         var clock = QuorumOperation.Clock(number: .none)
         var wanted: [QuorumOperation.Effect] = []
-        body(&job!.repairing[place].operation, &clock, &wanted)
+        body(&job!.repairing[index].operation, &clock, &wanted)
         for effect in wanted {
             switch effect {
             case .send(let request, let replica):
@@ -447,17 +447,17 @@ public struct AntiEntropyWorker: Sendable {
     }
 
     private mutating func didRepair(_ key: Bytes, now: Instant, into effects: inout [Effect]) {
-        guard let place = job?.repairing.firstIndex(where: { $0.kept.key == key }),
-            let kept = job?.repairing.remove(at: place).kept
+        guard let index = job?.repairing.firstIndex(where: { $0.kept.key == key }),
+            let kept = job?.repairing.remove(at: index).kept
         else { return }
         job?.questions.removeAll { $0.repairing == key }
         job?.comparison?.didRepair(key)
         job?.progressAt = now
-        guard case .deliver(let substitute) = job?.purpose else {
+        guard case .deliver(let hintReplica) = job?.purpose else {
             return effects.append(.repaired)
         }
         effects.append(.delivered)
         // If this request is lost, the hint replica just reports the key again.
-        send(.key(key, .forget(marks: kept.marks)), to: substitute, now: now, into: &effects)
+        send(.key(key, .forget(marks: kept.marks)), to: hintReplica, now: now, into: &effects)
     }
 }

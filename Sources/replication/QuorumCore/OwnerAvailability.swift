@@ -16,20 +16,20 @@ struct OwnerAvailability: Sendable {
     /// How many request timeouts an owner may remain in another epoch before it is unavailable.
     private static let epochPatience: UInt64 = 5
 
-    private let terms: QuorumPolicy
+    private let policy: QuorumPolicy
     private let patience: Nanoseconds
     /// Replicas whose last request has not succeeded. Always empty for a strict table.
     private var pending: [Pending] = []
 
-    init(terms: QuorumPolicy, patience: Nanoseconds) {
-        self.terms = terms
+    init(policy: QuorumPolicy, patience: Nanoseconds) {
+        self.policy = policy
         self.patience = patience
     }
 
     mutating func reset() { pending = [] }
 
     mutating func didSend(to replica: ReplicaID, now: Instant) {
-        guard terms.isSloppy else { return }
+        guard policy.isSloppy else { return }
         if let index = index(of: replica) {
             pending[index].hasRefused = false
         } else {
@@ -62,14 +62,14 @@ struct OwnerAvailability: Sendable {
         return isChanged
     }
 
-    /// Whether the responses of `replicas` are a quorum of `needed` for `owners`. Those of `substitutes` count only once
+    /// Whether the responses of `replicas` are a quorum of `needed` for `owners`. Those of `hintReplicas` count only once
     /// every owner has responded or is unavailable.
     func isQuorum(
-        _ replicas: [ReplicaID], of owners: [ReplicaID], substitutes: [ReplicaID], needed: Int
+        _ replicas: [ReplicaID], of owners: [ReplicaID], hintReplicas: [ReplicaID], needed: Int
     ) -> Bool {
         let count = owners.count(where: replicas.contains)
         guard count < needed else { return true }
-        return terms.isSloppy && count + substitutes.count(where: replicas.contains) >= needed
+        return policy.isSloppy && count + hintReplicas.count(where: replicas.contains) >= needed
             && owners.allSatisfy { replicas.contains($0) || isUnavailable($0) }
     }
 

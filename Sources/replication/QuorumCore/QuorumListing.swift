@@ -13,7 +13,7 @@ public struct QuorumListing: Sendable {
     }
 
     private let request: PageRequest
-    private let terms: QuorumPolicy
+    private let policy: QuorumPolicy
     private let patience: Nanoseconds
     private let deadline: Instant
     private var placement: QuorumPlacement
@@ -26,15 +26,15 @@ public struct QuorumListing: Sendable {
 
     /// The first `tick` sends the first requests.
     public init(
-        _ request: PageRequest, terms: QuorumPolicy, placement: QuorumPlacement,
+        _ request: PageRequest, policy: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
     ) {
         self.request = request
-        self.terms = terms
+        self.policy = policy
         self.placement = placement
         self.patience = patience
         self.deadline = deadline
-        availability = OwnerAvailability(terms: terms, patience: patience)
+        availability = OwnerAvailability(policy: policy, patience: patience)
         wakeAt = now
     }
 
@@ -85,8 +85,8 @@ public struct QuorumListing: Sendable {
     private mutating func finishIfComplete(into effects: inout [Effect]) {
         guard
             availability.isQuorum(
-                pages.map(\.replica), of: placement.readers, substitutes: placement.substitutes,
-                needed: terms.among(placement.readers.count).reads)
+                pages.map(\.replica), of: placement.readers, hintReplicas: placement.hintReplicas,
+                needed: policy.among(placement.readers.count).reads)
         else { return }
         isOver = true
         let (entries, end) = RecordPage.merge(pages.map(\.page))
@@ -99,9 +99,9 @@ public struct QuorumListing: Sendable {
         wakeAt = min(now + patience, deadline)
         var asked = placement.readers
         if attempts == 1 {
-            asked = Array(asked.prefix(terms.reads))
-        } else if terms.isSloppy {
-            asked += placement.substitutes
+            asked = Array(asked.prefix(policy.reads))
+        } else if policy.isSloppy {
+            asked += placement.hintReplicas
         }
         for replica in asked where !pages.contains(where: { $0.replica == replica }) {
             availability.didSend(to: replica, now: now)
@@ -115,11 +115,11 @@ extension RecordPage {
     static func merge(_ pages: [RecordPage]) -> (entries: [Entry], end: Bytes?) {
         let end = pages.compactMap(\.end).min { compareBytes($0, $1) < 0 }
         var merged: [Entry] = []
-        var places = Array(repeating: 0, count: pages.count)
+        var indexes = Array(repeating: 0, count: pages.count)
         while true {
             let heads = pages.indices.compactMap { number in
-                places[number] < pages[number].entries.count
-                    ? pages[number].entries[places[number]].key : nil
+                indexes[number] < pages[number].entries.count
+                    ? pages[number].entries[indexes[number]].key : nil
             }
             guard let key = heads.min(by: { compareBytes($0, $1) < 0 }),
                 end.map({ compareBytes(key, $0) <= 0 }) ?? true
@@ -127,9 +127,9 @@ extension RecordPage {
             var held = Holding(record: nil, floor: .zero)
             for (number, page) in pages.enumerated() {
                 var record: QuorumRecord?
-                if places[number] < page.entries.count, page.entries[places[number]].key == key {
-                    record = page.entries[places[number]].record
-                    places[number] += 1
+                if indexes[number] < page.entries.count, page.entries[indexes[number]].key == key {
+                    record = page.entries[indexes[number]].record
+                    indexes[number] += 1
                 }
                 held.merge(Holding(record: record, floor: page.floor))
             }

@@ -94,7 +94,7 @@ public struct QuorumRequest: Hashable, Sendable {
 }
 
 /// A replica's response, which returns on the connection of the request.
-public struct QuorumAnswer: Hashable, Sendable {
+public struct QuorumReply: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         /// `.notTaken` and `.refused` answer any request.
         case key(KeyReply)
@@ -254,7 +254,7 @@ extension QuorumRequest.Content {
     }
 }
 
-extension QuorumAnswer {
+extension QuorumReply {
     public func encode(into writer: inout ByteWriter) {
         writer.write(number)
         writer.write(epoch)

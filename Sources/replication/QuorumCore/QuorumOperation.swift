@@ -65,7 +65,7 @@ public struct QuorumOperation: Sendable {
     public let goal: Goal
     /// How many sequencers a write takes; its own is the last of them.
     private let count: UInt32
-    private let terms: QuorumPolicy
+    private let policy: QuorumPolicy
     private let patience: Nanoseconds
     private let deadline: Instant
     private var placement: QuorumPlacement
@@ -74,7 +74,7 @@ public struct QuorumOperation: Sendable {
     private var attempts = 0
     /// When to retry the silent replicas, and to ask further ones as well.
     public private(set) var wakeAt: Instant
-    private var answers: [Answer] = []
+    private var responses: [Answer] = []
     private var availability: OwnerAvailability
     private var record: QuorumRecord?
     /// The write's sequencer, or nil until it has one.
@@ -90,21 +90,21 @@ public struct QuorumOperation: Sendable {
     private var isAnswered = false
     /// The replicas that have no space for the record, and the error from one of them.
     private var full: [ReplicaID] = []
-    public private(set) var lackOfRoom: DatabaseError?
+    public private(set) var lackOfSpace: DatabaseError?
 
     /// The first `tick` sends the first messages. A write stands for `count` consecutive ones, of
     /// which it is the last.
     public init(
-        _ goal: Goal, count: UInt32 = 1, terms: QuorumPolicy, placement: QuorumPlacement,
+        _ goal: Goal, count: UInt32 = 1, policy: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
     ) {
         self.goal = goal
         self.count = count
-        self.terms = terms
+        self.policy = policy
         self.placement = placement
         self.patience = patience
         self.deadline = deadline
-        availability = OwnerAvailability(terms: terms, patience: patience)
+        availability = OwnerAvailability(policy: policy, patience: patience)
         wakeAt = now
     }
 
@@ -114,7 +114,7 @@ public struct QuorumOperation: Sendable {
 
     /// The replicas that a repair is waiting for.
     var missing: [ReplicaID] {
-        let heard = record == nil ? answers.map(\.replica) : holders
+        let heard = record == nil ? responses.map(\.replica) : holders
         return targets.filter { !heard.contains($0) }
     }
 
@@ -127,20 +127,20 @@ public struct QuorumOperation: Sendable {
             phase = .over
             return
         }
-        if attempts > 0, terms.isSloppy, availability.didTimeOut(owners: placement.owners) {
-            reconsiderSubstitutes(into: &effects)
+        if attempts > 0, policy.isSloppy, availability.didTimeOut(owners: placement.owners) {
+            reconsiderHintReplicas(into: &effects)
             guard phase != .over else { return }
         }
         send(now: now, into: &effects)
     }
 
     /// An owner has timed out, so the responses of hint replicas may now complete a quorum.
-    private mutating func reconsiderSubstitutes(into effects: inout [Effect]) {
+    private mutating func reconsiderHintReplicas(into effects: inout [Effect]) {
         if case .repair = goal { return }
         guard phase == .asking else { return settle(into: &effects) }
         // They are asked again, and their new responses lead to a decision.
-        let substitutes = placement.substitutes
-        answers.removeAll { substitutes.contains($0.replica) }
+        let hintReplicas = placement.hintReplicas
+        responses.removeAll { hintReplicas.contains($0.replica) }
     }
 
     /// Switches to a new placement. Responses from a former one no longer count.
@@ -149,7 +149,7 @@ public struct QuorumOperation: Sendable {
     ) {
         guard placement.epoch > self.placement.epoch, phase != .over else { return }
         self.placement = placement
-        answers = []
+        responses = []
         holders = []
         full = []
         availability.reset()
@@ -175,7 +175,7 @@ public struct QuorumOperation: Sendable {
         var reply = reply
         if case .refused(let error) = reply, error.code == .overloaded {
             reply = .notTaken
-            lackOfRoom = error
+            lackOfSpace = error
             if !full.contains(replica) { full.append(replica) }
             if let outcome = outcomeWithoutRoom(error, at: replica) {
                 finish(outcome, into: &effects)
@@ -191,8 +191,8 @@ public struct QuorumOperation: Sendable {
         switch (phase, reply) {
         case (.asking, .holding(let holding, let sealed, let isBare)):
             availability.didSucceed(at: replica)
-            guard !answers.contains(where: { $0.replica == replica }) else { return }
-            answers.append(
+            guard !responses.contains(where: { $0.replica == replica }) else { return }
+            responses.append(
                 Answer(replica: replica, holding: holding, sealed: sealed, isBare: isBare))
             decide(clock: &clock, now: now, into: &effects)
         case (.storing, .stored):
@@ -205,10 +205,10 @@ public struct QuorumOperation: Sendable {
             if attempts == 1 {
                 // Another replica must take the request, so ask it at once.
                 send(now: now, into: &effects)
-            } else if terms.isSloppy, phase == .asking {
+            } else if policy.isSloppy, phase == .asking {
                 // Hint replicas that have already responded may count now.
                 decide(clock: &clock, now: now, into: &effects)
-            } else if terms.isSloppy {
+            } else if policy.isSloppy {
                 settle(into: &effects)
             }
         default: return
@@ -245,13 +245,13 @@ public struct QuorumOperation: Sendable {
     private mutating func decide(
         clock: inout Clock, now: Instant, into effects: inout [Effect]
     ) {
-        let replicas = answers.map(\.replica)
+        let replicas = responses.map(\.replica)
         switch goal {
         case .read:
             guard isEnough(replicas, of: [placement.readers], \.reads) else { return }
-            guard let held = mergedAnswers() else {
+            guard let held = mergedResponses() else {
                 // The responses differ, and some lack their values.
-                answers.removeAll(where: \.isBare)
+                responses.removeAll(where: \.isBare)
                 // A difference is no outage, so hint nodes need not be asked.
                 send(asksOwnersOnly: true, now: now, into: &effects)
                 return
@@ -261,16 +261,16 @@ public struct QuorumOperation: Sendable {
                 phase = .over
                 return
             }
-            let holders = answers.filter { $0.holding.covers(record) }.map(\.replica)
+            let holders = responses.filter { $0.holding.covers(record) }.map(\.replica)
             store(record, heldBy: holders, now: now, into: &effects)
         case .write(let value):
             guard isEnough(replicas, of: [placement.readers], \.reads) else { return }
-            var held = answers[0].holding
-            for answer in answers {
-                clock.sequencers.observe(answer.sealed)
-                clock.sequencers.observe(answer.holding.floor)
-                clock.sequencers.observe(answer.holding.record?.newest ?? .zero)
-                held.merge(answer.holding)
+            var held = responses[0].holding
+            for response in responses {
+                clock.sequencers.observe(response.sealed)
+                clock.sequencers.observe(response.holding.floor)
+                clock.sequencers.observe(response.holding.record?.newest ?? .zero)
+                held.merge(response.holding)
             }
             hadValue = held.record?.values.isEmpty == false
             let first = clock.sequencers.issue(count, wallClock: clock.wallClock)
@@ -280,13 +280,15 @@ public struct QuorumOperation: Sendable {
             store(record, heldBy: [], now: now, into: &effects)
         case .put:
             // The placement changed after an owner did it: an owner of this one has to have it.
-            guard let sequencer, let record = mergedAnswers()?.record, record.covers(sequencer)
+            guard let sequencer, let record = mergedResponses()?.record, record.covers(sequencer)
             else { return }
-            let holders = answers.filter { $0.holding.covers(record) }.map(\.replica)
+            let holders = responses.filter { $0.holding.covers(record) }.map(\.replica)
             store(record, heldBy: holders, now: now, into: &effects)
         case .repair(let members):
-            guard members.allSatisfy(replicas.contains), let held = mergedAnswers() else { return }
-            let holders = answers.filter { $0.holding.record == held.record }.map(\.replica)
+            guard members.allSatisfy(replicas.contains), let held = mergedResponses() else {
+                return
+            }
+            let holders = responses.filter { $0.holding.record == held.record }.map(\.replica)
             guard let record = held.record, holders.count < members.count else {
                 finish(.repaired, into: &effects)
                 phase = .over
@@ -297,13 +299,13 @@ public struct QuorumOperation: Sendable {
     }
 
     /// Returns nil if some responses lack their values and not all describe the same record.
-    private func mergedAnswers() -> Holding? {
-        let whole = answers.filter { !$0.isBare }
+    private func mergedResponses() -> Holding? {
+        let whole = responses.filter { !$0.isBare }
         guard var merged = whole.first?.holding else { return nil }
-        for answer in whole.dropFirst() { merged.merge(answer.holding) }
-        for answer in answers where answer.isBare {
-            guard answer.holding.record?.marks == merged.record?.marks else { return nil }
-            merged.floor = max(merged.floor, answer.holding.floor)
+        for response in whole.dropFirst() { merged.merge(response.holding) }
+        for response in responses where response.isBare {
+            guard response.holding.record?.marks == merged.record?.marks else { return nil }
+            merged.floor = max(merged.floor, response.holding.floor)
         }
         return merged
     }
@@ -332,7 +334,7 @@ public struct QuorumOperation: Sendable {
             if let sequencer, isEnough(holders, of: placement.sets, \.writes) {
                 finish(.written(sequencer), into: &effects)
             }
-            let isKept = placement.substitutes.contains { holders.contains($0) }
+            let isKept = placement.hintReplicas.contains { holders.contains($0) }
             if hasAll || (isAnswered && isKept) { phase = .over }
         case .repair:
             guard hasAll else { return }
@@ -348,8 +350,8 @@ public struct QuorumOperation: Sendable {
     ) -> Bool {
         sets.allSatisfy { set in
             availability.isQuorum(
-                replicas, of: set, substitutes: placement.substitutes,
-                needed: needed(terms.among(set.count)))
+                replicas, of: set, hintReplicas: placement.hintReplicas,
+                needed: needed(policy.among(set.count)))
         }
     }
 
@@ -360,9 +362,9 @@ public struct QuorumOperation: Sendable {
             return placement.readers.allSatisfy(full.contains) ? .refused(error) : nil
         case (.write, .storing), (.put, .storing):
             let able = placement.members.filter { holders.contains($0) || !full.contains($0) }
-            let spare = terms.isSloppy ? placement.substitutes.count(where: able.contains) : 0
+            let spare = policy.isSloppy ? placement.hintReplicas.count(where: able.contains) : 0
             let isPossible = placement.sets.allSatisfy { set in
-                set.count(where: able.contains) + spare >= terms.among(set.count).writes
+                set.count(where: able.contains) + spare >= policy.among(set.count).writes
             }
             return isPossible ? nil : .unknown
         default: return nil
@@ -415,14 +417,14 @@ public struct QuorumOperation: Sendable {
                 return
             }
             for (request, replica) in questions(toOwnersOnly: asksOwnersOnly)
-            where !answers.contains(where: { $0.replica == replica }) {
+            where !responses.contains(where: { $0.replica == replica }) {
                 availability.didSend(to: replica, now: now)
                 effects.append(.send(request, to: replica))
             }
         } else if let record {
             var isNew = false
             if case .write = goal { isNew = true }
-            for replica in targets + substitutes where !holders.contains(replica) {
+            for replica in targets + hintReplicas where !holders.contains(replica) {
                 availability.didSend(to: replica, now: now)
                 effects.append(.send(.store(record, isNew: isNew), to: replica))
             }
@@ -440,11 +442,11 @@ public struct QuorumOperation: Sendable {
     }
 
     /// The hint replicas to use if owners time out. A read leaves no hints in a strict table.
-    private var substitutes: [ReplicaID] {
+    private var hintReplicas: [ReplicaID] {
         switch goal {
         case .repair: []
-        case .read: terms.isSloppy && attempts > 1 ? placement.substitutes : []
-        case .write, .put: attempts > 1 ? placement.substitutes : []
+        case .read: policy.isSloppy && attempts > 1 ? placement.hintReplicas : []
+        case .write, .put: attempts > 1 ? placement.hintReplicas : []
         }
     }
 
@@ -457,9 +459,9 @@ public struct QuorumOperation: Sendable {
         let isFirst = if case .put = goal { false } else { attempts == 1 }
         var asked = placement.readers
         if isFirst {
-            asked = Array(asked.prefix(terms.reads))
-        } else if terms.isSloppy, !toOwnersOnly {
-            asked += placement.substitutes
+            asked = Array(asked.prefix(policy.reads))
+        } else if policy.isSloppy, !toOwnersOnly {
+            asked += placement.hintReplicas
         }
         return asked.map { replica in
             // Only one replica sends the value at first. The others do if their records differ.

@@ -41,11 +41,11 @@ public struct QuorumPolicy: Hashable, Sendable {
     /// Adapts the quorums to fewer owners, as after an operator has given some up. Capping r and w
     /// at the new n preserves r + w > n.
     public func among(_ owners: Int) -> QuorumPolicy {
-        var terms = self
-        terms.copies = min(copies, owners)
-        terms.writes = min(writes, owners)
-        terms.reads = min(reads, owners)
-        return terms
+        var policy = self
+        policy.copies = min(copies, owners)
+        policy.writes = min(writes, owners)
+        policy.reads = min(reads, owners)
+        return policy
     }
 
     /// Throws, suggesting an alternative, unless the quorums provide the promised guarantees.
@@ -101,13 +101,13 @@ public struct QuorumPlacement: Hashable, Sendable {
     /// The sets of owners. A write needs a quorum in each.
     public private(set) var sets: [[ReplicaID]]
     /// The replicas that store hints for unavailable owners; at most two.
-    public private(set) var substitutes: [ReplicaID]
+    public private(set) var hintReplicas: [ReplicaID]
 
-    public init(epoch: Epoch, owners: [ReplicaID], substitutes: [ReplicaID]) {
+    public init(epoch: Epoch, owners: [ReplicaID], hintReplicas: [ReplicaID]) {
         self.epoch = epoch
         readers = owners
         sets = [owners]
-        self.substitutes = substitutes
+        self.hintReplicas = hintReplicas
     }
 
     /// All replicas that accept writes, without duplicates.
@@ -116,12 +116,12 @@ public struct QuorumPlacement: Hashable, Sendable {
     }
 
     /// All replicas that hold data of the range.
-    public var members: [ReplicaID] { owners + substitutes }
+    public var members: [ReplicaID] { owners + hintReplicas }
 
     public var isSettled: Bool { sets.count == 1 }
 
     /// The owner being populated, which does not count for reads yet.
-    public var newcomer: ReplicaID? {
+    public var joiningOwner: ReplicaID? {
         guard sets.count == 2 else { return nil }
         return sets[1].first { !sets[0].contains($0) && !readers.contains($0) }
     }
@@ -137,7 +137,7 @@ public struct QuorumPlacement: Hashable, Sendable {
 
     /// Lets `new` serve reads once it holds what a read quorum held. Precondition: filling.
     public func switched() -> QuorumPlacement {
-        precondition(newcomer != nil)
+        precondition(joiningOwner != nil)
         var next = following()
         next.readers = sets[1]
         return next
@@ -145,7 +145,7 @@ public struct QuorumPlacement: Hashable, Sendable {
 
     /// Drops the former set. Precondition: switched, and `mayFinish`.
     public func finished() -> QuorumPlacement {
-        precondition(!isSettled && newcomer == nil)
+        precondition(!isSettled && joiningOwner == nil)
         var next = following()
         next.sets.removeFirst()
         next.readers = next.sets[0]
@@ -154,7 +154,7 @@ public struct QuorumPlacement: Hashable, Sendable {
 
     /// Abandons the new replica before it serves reads. Precondition: filling.
     public func withdrawn() -> QuorumPlacement {
-        precondition(newcomer != nil)
+        precondition(joiningOwner != nil)
         var next = following()
         next.sets.removeLast()
         return next
@@ -165,7 +165,7 @@ public struct QuorumPlacement: Hashable, Sendable {
     public func without(_ lost: [ReplicaID]) -> QuorumPlacement {
         var next = following()
         // Once switched, the old and the new owner may each have a write that no other one has: both are asked.
-        next.sets = isSettled || newcomer != nil ? sets : [owners]
+        next.sets = isSettled || joiningOwner != nil ? sets : [owners]
         next.sets = next.sets.map { set in set.filter { !lost.contains($0) } }
         next.readers = next.sets[0]
         precondition(!next.readers.isEmpty)
@@ -174,24 +174,24 @@ public struct QuorumPlacement: Hashable, Sendable {
 
     /// Sets the hint replicas. Precondition: settled; in a sloppy table, one that leaves is empty
     /// or lost.
-    public func substituting(_ substitutes: [ReplicaID]) -> QuorumPlacement {
+    public func substituting(_ hintReplicas: [ReplicaID]) -> QuorumPlacement {
         precondition(isSettled)
         var next = following()
-        next.substitutes = substitutes
+        next.hintReplicas = hintReplicas
         return next
     }
 
     /// Whether enough replicas have stored this epoch to rule out reads from the old set alone.
-    public func mayFinish(stored: [ReplicaID], _ terms: QuorumPolicy) -> Bool {
-        let terms = terms.among(sets[0].count)
-        return sets[0].count { stored.contains($0) } >= terms.copies - terms.reads + 1
+    public func mayFinish(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
+        let policy = policy.among(sets[0].count)
+        return sets[0].count { stored.contains($0) } >= policy.copies - policy.reads + 1
     }
 
     /// Whether the members other than `stored` are too few to complete a read or a write in an earlier epoch.
-    public func fencesEarlierEpochs(stored: [ReplicaID], _ terms: QuorumPolicy) -> Bool {
-        let others = (terms.isSloppy ? members : owners).count { !stored.contains($0) }
-        let terms = terms.among(sets[0].count)
-        return others < min(terms.reads, terms.writes)
+    public func fencesEarlierEpochs(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
+        let others = (policy.isSloppy ? members : owners).count { !stored.contains($0) }
+        let policy = policy.among(sets[0].count)
+        return others < min(policy.reads, policy.writes)
     }
 
     /// The same replicas under an epoch that all of them reject.
@@ -213,8 +213,8 @@ extension QuorumPlacement {
     public func encode(into writer: inout ByteWriter) {
         writer.write(epoch)
         writer.write(list: sets) { writer, set in writer.write(list: set) { $0.write($1) } }
-        writer.write(newcomer != nil)
-        writer.write(list: substitutes) { $0.write($1) }
+        writer.write(joiningOwner != nil)
+        writer.write(list: hintReplicas) { $0.write($1) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -226,18 +226,18 @@ extension QuorumPlacement {
         let epoch: Epoch = try reader.read()
         let sets = try reader.readList(elementBytesMin: 4, replicas)
         let isFilling = try reader.readBool()
-        let substitutes = try replicas(&reader)
+        let hintReplicas = try replicas(&reader)
         guard 1...2 ~= sets.count, !sets[0].isEmpty, !isFilling || sets.count == 2,
             sets.allSatisfy({ 0...1 ~= $0.count - sets[0].count && Set($0).count == $0.count }),
             sets.count == 1 || sets[1].count(where: { !sets[0].contains($0) }) == 1,
-            substitutes.allSatisfy({ replica in !sets.contains { $0.contains(replica) } })
+            hintReplicas.allSatisfy({ replica in !sets.contains { $0.contains(replica) } })
         else {
             throw DatabaseError(
                 .malformed,
                 "corrupt or unsupported data: the replica membership of a quorum table is "
                     + "inconsistent: \(sets)")
         }
-        self.init(epoch: epoch, owners: sets[0], substitutes: substitutes)
+        self.init(epoch: epoch, owners: sets[0], hintReplicas: hintReplicas)
         self.sets = sets
         readers = isFilling ? sets[0] : sets[sets.count - 1]
     }

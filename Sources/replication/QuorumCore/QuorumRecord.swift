@@ -59,7 +59,7 @@ public struct QuorumRecord: Hashable, Sendable {
 
     /// Drops the bytes of the values, but keeps the fact that they exist.
     public mutating func empty() {
-        for place in values.indices { values[place].bytes = [] }
+        for index in values.indices { values[index].bytes = [] }
     }
 
     /// The checksum by which owners compare records.

@@ -67,7 +67,7 @@ public struct QuorumReplica: Hashable, Sendable {
     /// Responds to a `fill` of the shard `range` whose records are stored. The cursor never passes a gap.
     public mutating func didCopy(
         from start: Bytes, to end: Bytes?, of range: KeyRange, epoch: Epoch
-    ) -> QuorumAnswer.Content {
+    ) -> QuorumReply.Content {
         guard epoch == self.epoch else { return .key(.notTaken) }
         guard let stored = copyCursor else { return .cursor(nil) }
         let cursor = stored.isEmpty ? range.start : stored
@@ -78,7 +78,7 @@ public struct QuorumReplica: Hashable, Sendable {
 
     /// Responds to a `refill` whose records are stored.
     public mutating func didRefill(after progress: RefillProgress, epoch: Epoch)
-        -> QuorumAnswer.Content
+        -> QuorumReply.Content
     {
         guard epoch == self.epoch else { return .key(.notTaken) }
         if let refilled, compareBytes(progress.cursor, refilled.cursor) < 0 {
@@ -112,7 +112,7 @@ public struct QuorumReplica: Hashable, Sendable {
 
     /// Returns the response, and the key's new record. `held` is its current record, including
     /// writes that are not durable yet. `wallClock` is in nanoseconds since 1970.
-    public func answer(
+    public func response(
         _ request: KeyRequest, epoch: Epoch, held: QuorumRecord?, wallClock: UInt64
     ) -> (reply: KeyReply, record: QuorumRecord?) {
         guard epoch == self.epoch else { return (.notTaken, held) }

@@ -15,7 +15,7 @@ public struct RangeComparison: Sendable {
     public let members: [ReplicaID]
     /// A stack of the ranges to compare. The last one is current.
     private var ranges: [ComparedRange]
-    private var answers: [(replica: ReplicaID, parts: [KeyPart])] = []
+    private var responses: [(replica: ReplicaID, parts: [KeyPart])] = []
     /// Keys of the last range to be repaired (`QuorumOperation.Goal.repair` with the members).
     public private(set) var repairing: [Bytes] = []
 
@@ -31,7 +31,7 @@ public struct RangeComparison: Sendable {
     public var question: ComparedRange? { repairing.isEmpty ? ranges.last : nil }
 
     public var waiting: [ReplicaID] {
-        members.filter { member in !answers.contains { $0.replica == member } }
+        members.filter { member in !responses.contains { $0.replica == member } }
     }
 
     public mutating func didRepair(_ key: Bytes) { repairing.removeAll { $0 == key } }
@@ -43,33 +43,35 @@ public struct RangeComparison: Sendable {
             parts.first?.start == compared.range.start,
             zip(parts, parts.dropFirst()).allSatisfy({ compareBytes($0.start, $1.start) < 0 })
         else { return }
-        answers.append((replica, parts))
-        guard answers.count == members.count else { return }
+        responses.append((replica, parts))
+        guard responses.count == members.count else { return }
         ranges.removeLast()
         if compared.bits == 0 { list(compared.range) } else { narrow(compared) }
-        answers = []
+        responses = []
     }
 
     /// Queues the differing subranges, bounded by the start keys that all members share.
     private mutating func narrow(_ compared: ComparedRange) {
-        var common = Set(answers[0].parts.map(\.start))
-        for answer in answers.dropFirst() { common.formIntersection(answer.parts.map(\.start)) }
-        let starts = answers[0].parts.map(\.start).filter(common.contains)
-        let totals = answers.map { answer in
+        var common = Set(responses[0].parts.map(\.start))
+        for response in responses.dropFirst() {
+            common.formIntersection(response.parts.map(\.start))
+        }
+        let starts = responses[0].parts.map(\.start).filter(common.contains)
+        let totals = responses.map { response in
             var totals: [KeyPart] = []
-            for part in answer.parts {
+            for part in response.parts {
                 if common.contains(part.start) { totals.append(KeyPart(start: part.start)) }
                 totals[totals.count - 1].add(part.sum, part.count)
             }
             return totals
         }
-        for place in starts.indices where totals.contains(where: { $0[place] != totals[0][place] })
+        for index in starts.indices where totals.contains(where: { $0[index] != totals[0][index] })
         {
-            let next = place + 1 < starts.count ? starts[place + 1] : compared.range.end
-            let counts = totals.map { $0[place].count }
+            let next = index + 1 < starts.count ? starts[index + 1] : compared.range.end
+            let counts = totals.map { $0[index].count }
             ranges.append(
                 ComparedRange(
-                    range: KeyRange(start: starts[place], end: next),
+                    range: KeyRange(start: starts[index], end: next),
                     bits: Self.bits(below: compared.bits, counts)))
         }
     }
@@ -86,23 +88,23 @@ public struct RangeComparison: Sendable {
     /// Compares single keys, up to the point where the first response was full.
     private mutating func list(_ range: KeyRange) {
         var end = range.end
-        for answer in answers {
-            guard let last = answer.parts.last, last.count > 1 else { continue }
+        for response in responses {
+            guard let last = response.parts.last, last.count > 1 else { continue }
             if end.map({ compareBytes(last.start, $0) < 0 }) ?? true { end = last.start }
         }
         if let end, end != range.end {
             ranges.append(ComparedRange(range: KeyRange(start: end, end: range.end), bits: 0))
         }
         let listed = KeyRange(start: range.start, end: end)
-        let keys = answers.flatMap(\.parts).filter { $0.count > 0 && listed.contains($0.start) }
+        let keys = responses.flatMap(\.parts).filter { $0.count > 0 && listed.contains($0.start) }
             .sorted { compareBytes($0.start, $1.start) < 0 }
-        var place = 0
-        while place < keys.count {
-            let same = keys[place...].prefix { $0.start == keys[place].start }
-            if same.count < members.count || same.contains(where: { $0 != keys[place] }) {
-                repairing.append(keys[place].start)
+        var index = 0
+        while index < keys.count {
+            let same = keys[index...].prefix { $0.start == keys[index].start }
+            if same.count < members.count || same.contains(where: { $0 != keys[index] }) {
+                repairing.append(keys[index].start)
             }
-            place += same.count
+            index += same.count
         }
     }
 }

@@ -29,17 +29,17 @@ struct RangeCopy {
 
     /// Returns the next request and its recipients, or nil when the copy is done.
     mutating func question(
-        to newcomer: ReplicaID, bytesMax: Int
+        to joiningOwner: ReplicaID, bytesMax: Int
     ) -> (content: QuorumRequest.Content, replicas: [ReplicaID])? {
         guard let rest else { return nil }
         if let batch {
-            guard usesCursor else { return (.copies(batch.entries), [newcomer]) }
-            return (.fill(batch.entries, from: rest.start, to: batch.next), [newcomer])
+            guard usesCursor else { return (.copies(batch.entries), [joiningOwner]) }
+            return (.fill(batch.entries, from: rest.start, to: batch.next), [joiningOwner])
         }
         let page =
             asked
             ?? PageRequest(
-                range: rest, count: QuorumAnswer.keptMax, bytes: bytesMax, withValues: true)
+                range: rest, count: QuorumReply.keptMax, bytes: bytesMax, withValues: true)
         asked = page
         return (.page(page), sources.filter { source in !pages.contains { $0.replica == source } })
     }

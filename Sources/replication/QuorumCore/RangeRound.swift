@@ -50,7 +50,7 @@ public struct RangeRound: Sendable {
     public init(raising floor: Sequencer, in placement: QuorumPlacement) {
         precondition(placement.isSettled)
         self.init([
-            (.seal(floor), placement.owners), (.drain(floor), placement.substitutes),
+            (.seal(floor), placement.owners), (.drain(floor), placement.hintReplicas),
             (.compare, placement.owners), (.agree(floor), placement.owners),
         ])
     }
@@ -60,18 +60,19 @@ public struct RangeRound: Sendable {
         self.init([(.compare, owners)])
     }
 
-    /// Gives `newcomer` all that `sources` hold: as many of the placement's readers as a read needs. Then the placement
+    /// Gives `joiningOwner` all that `sources` hold: as many of the placement's readers as a read needs. Then the placement
     /// may be `switched`.
-    public init(filling newcomer: ReplicaID, from sources: [ReplicaID]) {
+    public init(filling joiningOwner: ReplicaID, from sources: [ReplicaID]) {
         self.init([
-            (.tell, sources), (.open(above: .zero), [newcomer]), (.compare, sources + [newcomer]),
-            (.agree(.zero), [newcomer]),
+            (.tell, sources), (.open(above: .zero), [joiningOwner]),
+            (.compare, sources + [joiningOwner]),
+            (.agree(.zero), [joiningOwner]),
         ])
     }
 
     /// Creates a round that lets a hint replica accept new writes.
-    public init(opening substitute: ReplicaID, from owner: ReplicaID) {
-        self.init([(.tell, [owner]), (.open(above: .zero), [substitute])])
+    public init(opening hintReplica: ReplicaID, from owner: ReplicaID) {
+        self.init([(.tell, [owner]), (.open(above: .zero), [hintReplica])])
     }
 
     /// The current step, or nil when the round is over.
@@ -99,10 +100,10 @@ public struct RangeRound: Sendable {
 
     /// A joining owner starts at its sources' highest floors: what it lacks below was deleted.
     private mutating func raise(to floors: Floors) {
-        for place in steps.indices {
-            switch steps[place].step {
-            case .open(let sealed): steps[place].step = .open(above: max(sealed, floors.sealed))
-            case .agree(let agreed): steps[place].step = .agree(max(agreed, floors.agreed))
+        for index in steps.indices {
+            switch steps[index].step {
+            case .open(let sealed): steps[index].step = .open(above: max(sealed, floors.sealed))
+            case .agree(let agreed): steps[index].step = .agree(max(agreed, floors.agreed))
             default: break
             }
         }

@@ -62,7 +62,7 @@ struct RoundSchedule: Sendable {
 
     /// Records that these owners hold the same records.
     mutating func didCompare(_ compared: [ReplicaID], in placement: QuorumPlacement) {
-        awaited.removeAll { compared.contains($0) || placement.substitutes.contains($0) }
+        awaited.removeAll { compared.contains($0) || placement.hintReplicas.contains($0) }
         wait(for: away)
     }
 

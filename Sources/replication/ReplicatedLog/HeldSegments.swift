@@ -82,28 +82,28 @@ struct HeldSegments {
         let operations = directory.operations
         var others: [Int32] = []
         defer {
-            for (place, file) in zip(lost, others) {
+            for (index, file) in zip(lost, others) {
                 Glibc.close(file)
-                _ = operations.remove(temporary(place))
+                _ = operations.remove(temporary(index))
             }
         }
-        for place in lost {
-            let file = operations.create(temporary(place))
-            guard file >= 0 else { throw storageError("create", temporary(place), errno: -file) }
+        for index in lost {
+            let file = operations.create(temporary(index))
+            guard file >= 0 else { throw storageError("create", temporary(index), errno: -file) }
             others.append(file)
-            try copy(held[place], to: file, temporary(place))
+            try copy(held[index], to: file, temporary(index))
         }
         // All at the end: a start may take a part of the log for the whole.
-        for (turn, place) in lost.enumerated().reversed() {
-            let path = directory.path(of: held[place].number)
-            try check(operations.rename(temporary(place), path), "rename", temporary(place))
-            swap(&held[place].file, &others[turn])
-            renamed.append(held[place].number)
+        for (turn, index) in lost.enumerated().reversed() {
+            let path = directory.path(of: held[index].number)
+            try check(operations.rename(temporary(index), path), "rename", temporary(index))
+            swap(&held[index].file, &others[turn])
+            renamed.append(held[index].number)
         }
     }
 
-    private func temporary(_ place: Int) -> String {
-        directory.path(of: held[place].number) + ".tmp"
+    private func temporary(_ index: Int) -> String {
+        directory.path(of: held[index].number) + ".tmp"
     }
 
     private func isLost(_ number: UInt64) -> Bool {

@@ -137,8 +137,8 @@ struct BatchHeader: Hashable {
         segment: UInt64
     ) -> Bool {
         guard offset + LogFormat.batchHeaderBytes <= bytes.count else { return false }
-        let matches = [(8, number), (16, logID), (24, segment)].count { place, value in
-            bytes.loadUnaligned(fromByteOffset: offset + place, as: UInt64.self).littleEndian
+        let matches = [(8, number), (16, logID), (24, segment)].count { index, value in
+            bytes.loadUnaligned(fromByteOffset: offset + index, as: UInt64.self).littleEndian
                 == value
         }
         return matches >= 2

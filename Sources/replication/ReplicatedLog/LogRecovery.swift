@@ -320,6 +320,6 @@ extension LogRecovery {
 
     /// Marks all entries of the group that were read so far as no longer needed.
     private mutating func forget(_ group: GroupID) {
-        for place in segments.indices { segments[place].highest[group] = nil }
+        for index in segments.indices { segments[index].highest[group] = nil }
     }
 }

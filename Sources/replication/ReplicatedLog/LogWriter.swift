@@ -33,7 +33,7 @@ final class LogWriter: @unchecked Sendable {
     private var failure: DatabaseError?
     private var stopping = false
     private var statistics = LogStatistics()
-    private var pace: LogWriteLatency
+    private var writeLatency: LogWriteLatency
     private var isProbeWanted = false
     /// Where the last durable batch ended.
     private var durableSegment: UInt64
@@ -47,7 +47,7 @@ final class LogWriter: @unchecked Sendable {
     private let appender: BatchAppender
     private let batchBytesMax: Int
     private let spareFreeBytesMin: Int
-    private let waitsForRoom: Bool
+    private let waitsForSpace: Bool
     private static let pauseMicroseconds: useconds_t = 50_000
     private var taken: [Submission] = []
     private var takenAt = Instant.origin
@@ -72,17 +72,17 @@ final class LogWriter: @unchecked Sendable {
         durableOffset = segments.end
         batchBytesMax = options.batchBytesMax
         spareFreeBytesMin = options.spareFreeBytesMin
-        waitsForRoom = options.waitsForRoom
-        pace = LogWriteLatency(endedAt: Instant.monotonic)
+        waitsForSpace = options.waitsForSpace
+        writeLatency = LogWriteLatency(endedAt: Instant.monotonic)
     }
 
     /// Waits briefly after a write ran out of space or descriptors, and returns whether to retry.
     private func wait(after error: DatabaseError) -> Bool {
-        guard waitsForRoom, error.fault?.isPassing == true else { return false }
+        guard waitsForSpace, error.fault?.isPassing == true else { return false }
         // Not put back here: a batch may be half written.
         if Instant.monotonic >= lossWarningDue, !appender.segments.areInPlace { warnOfLoss(error) }
         let isStopping = monitor.locked {
-            pace.obstacle = error
+            writeLatency.obstacle = error
             return stopping
         }
         if !isStopping { usleep(Self.pauseMicroseconds) }
@@ -122,10 +122,10 @@ final class LogWriter: @unchecked Sendable {
     }
 
     /// Whether the queue takes another submission.
-    var hasRoom: Bool { monitor.locked { queue.count < Self.queueLengthMax } }
+    var hasSpace: Bool { monitor.locked { queue.count < Self.queueLengthMax } }
     var currentFailure: DatabaseError? { monitor.locked { failure } }
     var currentStatistics: LogStatistics { monitor.locked { statistics } }
-    var currentPace: LogWriteLatency { monitor.locked { pace } }
+    var currentPace: LogWriteLatency { monitor.locked { writeLatency } }
     func takeWarning() -> String? { monitor.locked { exchange(&warning, with: nil) } }
     var scrub: LogScrub {
         LogScrub(directory: directory, logID: appender.logID) { [self] in
@@ -237,7 +237,7 @@ final class LogWriter: @unchecked Sendable {
             queue.removeFirst(count)
             let now = Instant.monotonic
             statistics.writeStartedAt = now
-            pace.startedAt = now
+            writeLatency.startedAt = now
             takenAt = now
             return true
         }
@@ -246,10 +246,10 @@ final class LogWriter: @unchecked Sendable {
     /// Records the end of the running write, successful or not. The caller holds the monitor.
     private func end() {
         let now = Instant.monotonic
-        if let startedAt = pace.startedAt { pace.newest = now - startedAt }
-        pace.endedAt = now
-        pace.startedAt = nil
-        pace.obstacle = nil
+        if let startedAt = writeLatency.startedAt { writeLatency.newest = now - startedAt }
+        writeLatency.endedAt = now
+        writeLatency.startedAt = nil
+        writeLatency.obstacle = nil
         statistics.writeStartedAt = nil
     }
 
@@ -258,7 +258,7 @@ final class LogWriter: @unchecked Sendable {
             try appender.writeProbe()
             try requireFiles()
             return monitor.locked {
-                pace.endsWithProbe = true
+                writeLatency.endsWithProbe = true
                 end()
             }
         }
@@ -291,7 +291,7 @@ final class LogWriter: @unchecked Sendable {
         do throws(DatabaseError) {
             try directory.retire(segments, sparingAbove: spareFreeBytesMin)
         } catch {
-            guard waitsForRoom, error.fault?.isPassing == true else { throw error }
+            guard waitsForSpace, error.fault?.isPassing == true else { throw error }
             return
         }
         obsolete = nil
@@ -308,7 +308,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked {
             durableSegment = appender.segment
             durableOffset = appender.offset
-            pace.endsWithProbe = false
+            writeLatency.endsWithProbe = false
             statistics.batches += 1
             statistics.submissions += UInt64(taken.count)
             statistics.bytes += UInt64(written)

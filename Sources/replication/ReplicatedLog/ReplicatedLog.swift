@@ -18,7 +18,7 @@ public struct LogOptions: Sendable {
     /// Refuse to start an empty log: the directory is known to have held one.
     public var expectExisting = false
     /// Whether to wait out a full disk or a lack of descriptors. Otherwise these end the log.
-    public var waitsForRoom = false
+    public var waitsForSpace = false
     public var operations = FileOperations.system
 
     public init() {}
@@ -116,10 +116,10 @@ public final class ReplicatedLog {
         self.directory = directory.path
         self.options = options
         self.recovery = recovery.summary
-        if recovery.summary.discardedBatch, let place = recovery.summary.tornTail {
+        if recovery.summary.discardedBatch, let location = recovery.summary.tornTail {
             recoveryWarning =
                 "discarded an incomplete batch at the end of the log. This is expected after a power "
-                + "failure; otherwise check the disk, which may have lost acknowledged writes: \(place)"
+                + "failure; otherwise check the disk, which may have lost acknowledged writes: \(location)"
         }
         segments = recovery.segments.map {
             Segment(number: $0.number, bytes: $0.endOffset, highest: $0.highest)
@@ -199,7 +199,7 @@ public final class ReplicatedLog {
     /// Throws the error that ended the log.
     public func submit() throws(DatabaseError) -> UInt64? {
         if let failure = writer.currentFailure { throw failure }
-        guard !pending.isEmpty, writer.hasRoom else { return nil }
+        guard !pending.isEmpty, writer.hasSpace else { return nil }
         return try handOver()
     }
 
@@ -255,12 +255,12 @@ public final class ReplicatedLog {
 
     public var failure: DatabaseError? { writer.currentFailure }
     public var statistics: LogStatistics { writer.currentStatistics }
-    public var pace: LogWriteLatency { writer.currentPace }
+    public var writeLatency: LogWriteLatency { writer.currentPace }
 
     /// Returns a warning for operators once: recovery discarded a batch, or log files were deleted.
     public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }
 
-    /// Has an idle log write and sync something that leaves no trace, so that `pace` is fresh and a
+    /// Has an idle log write and sync something that leaves no trace, so that `writeLatency` is fresh and a
     /// disk that fails is noticed. An error is as final as that of any other write.
     public func probe() { writer.probe() }
 
@@ -293,7 +293,7 @@ public final class ReplicatedLog {
     /// submission within its bound.
     private func beginRecords() {
         precondition(!isClosed)
-        if pending.count >= options.batchBytesMax, writer.hasRoom, writer.currentFailure == nil {
+        if pending.count >= options.batchBytesMax, writer.hasSpace, writer.currentFailure == nil {
             _ = try? handOver()
         }
         guard pending.isEmpty, segments[segments.count - 1].bytes >= options.segmentBytes
@@ -332,7 +332,7 @@ public final class ReplicatedLog {
     }
 
     private func forgetEntries(of group: GroupID) {
-        for place in segments.indices { segments[place].highest[group] = nil }
+        for index in segments.indices { segments[index].highest[group] = nil }
     }
 
     private func isNeeded(_ group: GroupID, _ highest: LogIndex) -> Bool {

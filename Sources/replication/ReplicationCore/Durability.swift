@@ -36,8 +36,8 @@ struct Durability: Sendable {
     mutating func truncated(from first: LogIndex) {
         let last = first.previous()
         index = min(index, last)
-        for place in outstanding.indices where outstanding[place].last > last {
-            outstanding[place].last = last
+        for position in outstanding.indices where outstanding[position].last > last {
+            outstanding[position].last = last
         }
         if let new = firstNew, new > first { firstNew = first }
     }
@@ -46,7 +46,7 @@ struct Durability: Sendable {
     /// log can tell that an engine was put back from a copy.
     mutating func reset(to position: LogPosition) {
         index = .none
-        for place in outstanding.indices { outstanding[place].last = .none }
+        for slot in outstanding.indices { outstanding[slot].last = .none }
         firstNew = nil
         snapshot = position
     }
@@ -91,10 +91,10 @@ struct Durability: Sendable {
     mutating func release(term: Term, into effects: inout Effects) {
         var count = 0
         while count < held.count, held[count].ticket <= completed { count += 1 }
-        for place in 0..<count where held[place].message.term >= term {
-            let item = held[place]
-            if item.message.isAcknowledgement, place + 1 < count,
-                held[place + 1].to == item.to, held[place + 1].message.isAcknowledgement
+        for index in 0..<count where held[index].message.term >= term {
+            let item = held[index]
+            if item.message.isAcknowledgement, index + 1 < count,
+                held[index + 1].to == item.to, held[index + 1].message.isAcknowledgement
             {
                 continue
             }

@@ -42,12 +42,12 @@ struct Leadership: Sendable {
 
     // MARK: Followers
 
-    func place(of replica: ReplicaID) -> Int? {
+    func position(of replica: ReplicaID) -> Int? {
         followers.firstIndex { $0.member.replica == replica }
     }
 
     func match(of replica: ReplicaID) -> LogIndex? {
-        place(of: replica).map { followers[$0].match }
+        position(of: replica).map { followers[$0].match }
     }
 
     /// Updates the followers, keeping the progress of those that stay. New ones start at `next`.
@@ -79,8 +79,8 @@ struct Leadership: Sendable {
     ) -> Value? {
         Quorum.reached(membership) { replica in
             if replica == id { return own }
-            guard let place = place(of: replica) else { return unknown }
-            return value(followers[place])
+            guard let index = position(of: replica) else { return unknown }
+            return value(followers[index])
         }
     }
 
@@ -105,39 +105,39 @@ struct Leadership: Sendable {
         }
     }
 
-    /// Records that the follower at index `place` accepted the heartbeat sent at `sentAt`.
-    mutating func acknowledged(_ sentAt: Instant, by place: Int, _ membership: Membership) {
-        if let newest = followers[place].acknowledgedAt, newest >= sentAt { return }
-        followers[place].acknowledgedAt = sentAt
+    /// Records that the follower at index `index` accepted the heartbeat sent at `sentAt`.
+    mutating func acknowledged(_ sentAt: Instant, by index: Int, _ membership: Membership) {
+        if let newest = followers[index].acknowledgedAt, newest >= sentAt { return }
+        followers[index].acknowledgedAt = sentAt
         renewLease(membership)
     }
 
     // MARK: Appends
 
     mutating func probeAll(with probe: Message, into effects: inout Effects) {
-        for place in followers.indices {
-            effects.messages.append((followers[place].member.replica, probe))
-            followers[place].isProbing = true
+        for index in followers.indices {
+            effects.messages.append((followers[index].member.replica, probe))
+            followers[index].isProbing = true
         }
     }
 
     mutating func sendAppends(
-        to place: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex,
+        to index: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex,
         applied: LogIndex, tuning: Tuning, now: Instant, into effects: inout Effects
     ) {
-        let state = followers[place].state
-        if state == .snapshot || (state == .probe && followers[place].isProbing) { return }
-        let replica = followers[place].member.replica
+        let state = followers[index].state
+        if state == .snapshot || (state == .probe && followers[index].isProbing) { return }
+        let replica = followers[index].member.replica
         while true {
-            let next = followers[place].next
+            let next = followers[index].next
             if state == .replicate {
-                guard next <= log.lastIndex, followers[place].mayGetMore(tuning) else { return }
+                guard next <= log.lastIndex, followers[index].mayGetMore(tuning) else { return }
             }
             guard
                 let previousTerm = log.term(at: next.previous())
                     ?? spilled.term(at: next.previous())
             else {
-                return requireSnapshot(for: place, applied: applied, into: &effects)
+                return requireSnapshot(for: index, applied: applied, into: &effects)
             }
             let previous = LogPosition(index: next.previous(), term: previousTerm)
             if state == .probe {
@@ -145,20 +145,20 @@ struct Leadership: Sendable {
                     applied >= next,
                     log.payloadBytes(from: next, through: applied) > tuning.replayBytesMax
                 {
-                    return requireSnapshot(for: place, applied: applied, into: &effects)
+                    return requireSnapshot(for: index, applied: applied, into: &effects)
                 }
-                followers[place].isProbing = true
-                followers[place].activeAt = now
+                followers[index].isProbing = true
+                followers[index].activeAt = now
                 effects.messages.append(
                     (replica, .append(term: term, previous: previous, entries: [], commit: commit)))
                 return
             }
             guard next > log.compacted.index else {
-                return requestRead(for: place, from: spilled, tuning: tuning, into: &effects)
+                return requestRead(for: index, from: spilled, tuning: tuning, into: &effects)
             }
             let entries = slice(of: log, from: next, tuning: tuning)
             let last = next.advanced(by: entries.count - 1)
-            followers[place].didSend(
+            followers[index].didSend(
                 through: last, bytes: log.payloadBytes(from: next, through: last), now: now)
             effects.messages.append(
                 (replica, .append(term: term, previous: previous, entries: entries, commit: commit))
@@ -166,27 +166,27 @@ struct Leadership: Sendable {
         }
     }
 
-    mutating func requireSnapshot(for place: Int, applied: LogIndex, into effects: inout Effects) {
-        guard followers[place].state != .snapshot else { return }
-        followers[place].awaitSnapshot(of: applied)
-        effects.snapshotsNeeded.append(followers[place].member.replica)
+    mutating func requireSnapshot(for index: Int, applied: LogIndex, into effects: inout Effects) {
+        guard followers[index].state != .snapshot else { return }
+        followers[index].awaitSnapshot(of: applied)
+        effects.snapshotsNeeded.append(followers[index].member.replica)
     }
 
     /// Follows appends that have long been unanswered with an empty one. The follower refuses it if they were lost.
     /// If its disk is only slow, nothing is sent twice.
     mutating func checkDelivery(
-        to place: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex, tuning: Tuning,
+        to index: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex, tuning: Tuning,
         now: Instant, into effects: inout Effects
     ) {
-        guard let last = followers[place].inFlight.last?.last,
-            now - followers[place].activeAt > tuning.heartbeatInterval * 4,
+        guard let last = followers[index].inFlight.last?.last,
+            now - followers[index].activeAt > tuning.heartbeatInterval * 4,
             let lastTerm = log.term(at: last) ?? spilled.term(at: last)
         else { return }
-        followers[place].activeAt = now
+        followers[index].activeAt = now
         let check = Message.append(
             term: term, previous: LogPosition(index: last, term: lastTerm), entries: [],
             commit: commit)
-        effects.messages.append((followers[place].member.replica, check))
+        effects.messages.append((followers[index].member.replica, check))
     }
 
     private mutating func slice(
@@ -207,7 +207,7 @@ struct Leadership: Sendable {
     // MARK: Spilled entries
 
     mutating func presumeMatches(_ index: LogIndex) {
-        for place in followers.indices { followers[place].presumedMatch = index }
+        for position in followers.indices { followers[position].presumedMatch = index }
     }
 
     /// Tells followers, and returns, the index above which entries are needed. Members that need entries at or below
@@ -220,28 +220,28 @@ struct Leadership: Sendable {
         for follower in followers {
             floor = min(floor, follower.needsAbove(oldest: max(oldest, LogIndex(1))) ?? floor)
         }
-        for place in followers.indices {
-            if let last = followers[place].announced, last.floor == floor,
+        for index in followers.indices {
+            if let last = followers[index].announced, last.floor == floor,
                 now - last.at < tuning.retainInterval
             {
                 continue
             }
-            followers[place].announced = (floor, now)
+            followers[index].announced = (floor, now)
             effects.messages.append(
-                (followers[place].member.replica, .retain(term: term, above: floor)))
+                (followers[index].member.replica, .retain(term: term, above: floor)))
         }
         return floor
     }
 
     private mutating func requestRead(
-        for place: Int, from spilled: SpilledLog, tuning: Tuning, into effects: inout Effects
+        for index: Int, from spilled: SpilledLog, tuning: Tuning, into effects: inout Effects
     ) {
-        let next = followers[place].next
-        guard followers[place].reading == nil, let segment = spilled.segment(holding: next)
+        let next = followers[index].next
+        guard followers[index].reading == nil, let segment = spilled.segment(holding: next)
         else { return }
-        followers[place].reading = next
+        followers[index].reading = next
         let read = SpillRead(
-            follower: followers[place].member.replica, segment: segment, first: next,
+            follower: followers[index].member.replica, segment: segment, first: next,
             countMax: tuning.appendEntriesMax, bytesMax: tuning.appendBytesMax)
         effects.spills.append(.read(read))
     }
@@ -251,17 +251,17 @@ struct Leadership: Sendable {
         _ read: SpillRead, with entries: [LogEntry], commit: LogIndex, now: Instant,
         into effects: inout Effects
     ) {
-        guard let place = place(of: read.follower), followers[place].reading == read.first
+        guard let index = position(of: read.follower), followers[index].reading == read.first
         else { return }
-        followers[place].reading = nil
-        guard followers[place].state == .replicate, followers[place].next == read.first,
+        followers[index].reading = nil
+        guard followers[index].state == .replicate, followers[index].next == read.first,
             let last = entries.last
         else { return }
         var previous = read.segment.previous
         if previous.index != read.first.previous() {
             previous = LogPosition(index: read.first.previous(), term: read.segment.last.term)
         }
-        followers[place].didSend(
+        followers[index].didSend(
             through: last.index, bytes: entries.reduce(0) { $0 + $1.payload.count }, now: now)
         let append = Message.append(
             term: term, previous: previous, entries: entries, commit: commit)
@@ -269,6 +269,6 @@ struct Leadership: Sendable {
     }
 
     mutating func abandonSpillReads() {
-        for place in followers.indices { followers[place].reading = nil }
+        for index in followers.indices { followers[index].reading = nil }
     }
 }

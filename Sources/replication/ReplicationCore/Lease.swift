@@ -33,14 +33,14 @@ struct Lease: Sendable {
 
     /// Call before `basis` is renewed or requested again. A renewal is late halfway between the
     /// heartbeat's due time and the end of a brief lease.
-    mutating func noteLateness(at now: Instant, _ tuning: Tuning) {
+    mutating func recordLateness(at now: Instant, _ tuning: Tuning) {
         let patience = (tuning.heartbeatInterval + tuning.briefLeaseDuration).count / 2
         if basis.map({ $0 < now && (now - $0).count > patience }) ?? true { troubledAt = now }
     }
 
     /// Returns whether the heartbeats sent now ask for a brief lease.
     mutating func ask(at now: Instant, _ tuning: Tuning) -> Bool {
-        noteLateness(at: now, tuning)
+        recordLateness(at: now, tuning)
         guard now - troubledAt >= tuning.briefLeasePatience else { return false }
         briefAt = now
         return true

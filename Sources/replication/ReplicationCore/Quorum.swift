@@ -16,18 +16,18 @@ enum Quorum {
             var count = 0
             for member in members {
                 let new = value(member.replica)
-                var place = count
-                while place > 0, sorted[place - 1] < new { place -= 1 }
-                if place == count {
+                var position = count
+                while position > 0, sorted[position - 1] < new { position -= 1 }
+                if position == count {
                     sorted.initializeElement(at: count, to: new)
                 } else {
                     sorted.initializeElement(at: count, to: sorted[count - 1])
                     var index = count - 1
-                    while index > place {
+                    while index > position {
                         sorted[index] = sorted[index - 1]
                         index -= 1
                     }
-                    sorted[place] = new
+                    sorted[position] = new
                 }
                 count += 1
             }

@@ -26,8 +26,8 @@ extension Replica {
     public func straggler(at now: Instant) -> ReplicaID? {
         guard let leadership else { return nil }
         return otherVoters.first { replica in
-            guard let place = leadership.place(of: replica) else { return true }
-            let follower = leadership.followers[place]
+            guard let index = leadership.position(of: replica) else { return true }
+            let follower = leadership.followers[index]
             let heard =
                 follower.stalledSince ?? max(leadership.since, follower.acknowledgedAt ?? .origin)
             // A new leader knows nothing about a follower until its first response.

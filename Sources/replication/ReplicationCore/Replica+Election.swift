@@ -106,13 +106,13 @@ extension Replica {
         let request = Message.voteRequest(
             term: isPreVote ? hardState.term.next() : hardState.term, lastPosition: log.last,
             isPreVote: isPreVote, leaseReleased: !isPreVote && candidacy == .transfer)
-        for place in ballots.indices
-        where ballots[place].state == .open && now >= ballots[place].askAt {
-            ballots[place].askAt = now + tuning.voteRetryInterval
+        for index in ballots.indices
+        where ballots[index].state == .open && now >= ballots[index].askAt {
+            ballots[index].askAt = now + tuning.voteRetryInterval
             if isPreVote {
-                effects.messages.append((ballots[place].replica, request))
+                effects.messages.append((ballots[index].replica, request))
             } else {
-                sendWhenDurable(request, to: ballots[place].replica)
+                sendWhenDurable(request, to: ballots[index].replica)
             }
         }
     }
@@ -120,7 +120,7 @@ extension Replica {
     mutating func receive(
         _ response: VoteResponse, from: ReplicaID, now: Instant, into effects: inout Effects
     ) {
-        guard let place = ballots.firstIndex(where: { $0.replica == from }),
+        guard let index = ballots.firstIndex(where: { $0.replica == from }),
             response.isPreVote == (role == .preCandidate)
         else { return }
         if !response.granted, response.term > hardState.term {
@@ -130,13 +130,13 @@ extension Replica {
         if response.granted {
             let asked = role == .preCandidate ? hardState.term.next() : hardState.term
             guard response.term == asked else { return }
-            ballots[place].state = .granted
+            ballots[index].state = .granted
             maybeWin(now: now, into: &effects)
         } else if response.retryAfter > .zero {
             // The voter's term may be lower: bound by its promise it did not take up ours.
-            if ballots[place].state == .open { ballots[place].askAt = now + response.retryAfter }
-        } else if response.term == hardState.term, ballots[place].state == .open {
-            ballots[place].state = .refused
+            if ballots[index].state == .open { ballots[index].askAt = now + response.retryAfter }
+        } else if response.term == hardState.term, ballots[index].state == .open {
+            ballots[index].state = .refused
             let canWin = Quorum.isReached(membership) { replica in
                 !ballots.contains { $0.replica == replica && $0.state == .refused }
             }

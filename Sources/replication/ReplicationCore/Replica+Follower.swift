@@ -32,17 +32,17 @@ extension Replica {
     /// Adds what the log lacks and replaces what contradicts. False when the entries contradict a
     /// committed one, or a membership does not decode: then nothing of the message may count.
     private mutating func take(_ entries: [LogEntry]) -> Bool {
-        var place = 0
-        while place < entries.count, entries[place].index <= log.lastIndex {
-            let entry = entries[place]
+        var index = 0
+        while index < entries.count, entries[index].index <= log.lastIndex {
+            let entry = entries[index]
             if entry.index > log.compacted.index, log.term(at: entry.index) != entry.term { break }
-            place += 1
+            index += 1
         }
-        guard place < entries.count else { return true }
-        let first = entries[place].index
+        guard index < entries.count else { return true }
+        let first = entries[index].index
         guard first > commit else { return false }
         var newMemberships: [(index: LogIndex, membership: Membership)] = []
-        for entry in entries[place...] where entry.kind == .membership {
+        for entry in entries[index...] where entry.kind == .membership {
             guard let membership = try? Membership.decode(entry.payload) else { return false }
             newMemberships.append((entry.index, membership))
         }
@@ -51,7 +51,7 @@ extension Replica {
             durability.truncated(from: first)
             memberships.truncate(from: first)
         }
-        for entry in entries[place...] { log.append(entry) }
+        for entry in entries[index...] { log.append(entry) }
         durability.appended(first)
         for new in newMemberships {
             memberships.append(index: new.index, membership: new.membership)
@@ -157,8 +157,8 @@ extension Replica {
         if let followers = leadership?.followers {
             let slowest = followers.reduce(limit) { min($0, $1.match) }
             floor = max(floor, slowest)
-            for place in followers.indices {
-                leadership?.followers[place].endKeeping(ifHolding: limit)
+            for position in followers.indices {
+                leadership?.followers[position].endKeeping(ifHolding: limit)
             }
         }
         if floor < limit {

@@ -89,24 +89,24 @@ extension Replica {
         stamp: UInt64?, from: ReplicaID, now: Instant, into effects: inout Effects
     ) {
         guard
-            let place = answeringFollower(term: term, from: from, now: now, into: &effects),
+            let index = answeringFollower(term: term, from: from, now: now, into: &effects),
             accepted, sentAt <= now, match <= log.lastIndex
         else { return }
-        leadership?.followers[place].stamp = stamp
-        leadership?.lease.noteLateness(at: now, tuning)
-        leadership?.acknowledged(sentAt, by: place, memberships.current)
-        if leadership?.followers[place].acknowledged(round: round) ?? false {
+        leadership?.followers[index].stamp = stamp
+        leadership?.lease.recordLateness(at: now, tuning)
+        leadership?.acknowledged(sentAt, by: index, memberships.current)
+        if leadership?.followers[index].acknowledged(round: round) ?? false {
             advanceReads(now: now, into: &effects)
         }
         if retention.isEnabled {
             let commit = answerable
             leadership?.checkDelivery(
-                to: place, of: log, retention.spilled, commit: commit, tuning: tuning, now: now,
+                to: index, of: log, retention.spilled, commit: commit, tuning: tuning, now: now,
                 into: &effects)
         }
-        leadership?.followers[place].heard(
+        leadership?.followers[index].heard(
             match: match, last: log.lastIndex, interval: tuning.heartbeatInterval, now: now)
-        sendAppends(to: place, now: now, into: &effects)
+        sendAppends(to: index, now: now, into: &effects)
         maybeCommit(now: now, into: &effects)
     }
 
@@ -114,7 +114,7 @@ extension Replica {
     private mutating func answeringFollower(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Int? {
-        guard let place = leadership?.place(of: from) else { return nil }
+        guard let index = leadership?.position(of: from) else { return nil }
         if term > hardState.term {
             becomeFollower(term: term, leader: .none, now: now, into: &effects)
             // Perhaps no one leads that term: its candidate lost, being bound to lose. The promises
@@ -123,7 +123,7 @@ extension Replica {
             fallbackDeadline = now + interval + Nanoseconds(jitter.below(max(1, interval.count)))
             return nil
         }
-        return term == hardState.term ? place : nil
+        return term == hardState.term ? index : nil
     }
 
     // MARK: Proposals
@@ -157,17 +157,17 @@ extension Replica {
     // MARK: Appends
 
     mutating func sendAppendsToAll(now: Instant, into effects: inout Effects) {
-        for place in 0..<(leadership?.followers.count ?? 0) {
-            sendAppends(to: place, now: now, into: &effects)
+        for index in 0..<(leadership?.followers.count ?? 0) {
+            sendAppends(to: index, now: now, into: &effects)
         }
     }
 
     private mutating func sendAppends(
-        to place: Int, now: Instant, into effects: inout Effects
+        to index: Int, now: Instant, into effects: inout Effects
     ) {
         let commit = answerable
         leadership?.sendAppends(
-            to: place, of: log, retention.spilled, commit: commit, applied: applied, tuning: tuning,
+            to: index, of: log, retention.spilled, commit: commit, applied: applied, tuning: tuning,
             now: now, into: &effects)
     }
 
@@ -176,20 +176,20 @@ extension Replica {
         now: Instant, into effects: inout Effects
     ) {
         guard
-            let place = answeringFollower(term: term, from: from, now: now, into: &effects),
+            let index = answeringFollower(term: term, from: from, now: now, into: &effects),
             match <= log.lastIndex
         else { return }
         if accepted {
-            leadership?.followers[place].accepted(upTo: match, of: log, retention.spilled, now: now)
+            leadership?.followers[index].accepted(upTo: match, of: log, retention.spilled, now: now)
             maybeCommit(now: now, into: &effects)
             // Commit may have ended the leadership or the follower's membership.
-            guard let place = leadership?.place(of: from) else { return }
-            sendAppends(to: place, now: now, into: &effects)
+            guard let index = leadership?.position(of: from) else { return }
+            sendAppends(to: index, now: now, into: &effects)
             maybeHandOver(now: now, into: &effects)
-        } else if leadership?.followers[place].refused(hint, of: log, retention.spilled, now: now)
+        } else if leadership?.followers[index].refused(hint, of: log, retention.spilled, now: now)
             ?? false
         {
-            sendAppends(to: place, now: now, into: &effects)
+            sendAppends(to: index, now: now, into: &effects)
         }
     }
 
@@ -210,8 +210,8 @@ extension Replica {
         case .read(let read, let entries):
             let commit = answerable
             leadership?.finish(read, with: entries, commit: commit, now: now, into: &effects)
-            guard let place = leadership?.place(of: read.follower) else { return }
-            sendAppends(to: place, now: now, into: &effects)
+            guard let index = leadership?.position(of: read.follower) else { return }
+            sendAppends(to: index, now: now, into: &effects)
         case .failed:
             retention.discardFiles(into: &effects)
             leadership?.abandonSpillReads()
@@ -221,8 +221,8 @@ extension Replica {
     // MARK: Snapshots
 
     mutating func snapshotSent(to replica: ReplicaID, position: LogPosition, succeeded: Bool) {
-        guard let place = leadership?.place(of: replica) else { return }
-        leadership?.followers[place].snapshotSent(
+        guard let index = leadership?.position(of: replica) else { return }
+        leadership?.followers[index].snapshotSent(
             upTo: succeeded ? position.index : nil, last: log.lastIndex)
     }
 
@@ -231,11 +231,11 @@ extension Replica {
         into effects: inout Effects
     ) {
         guard
-            let place = answeringFollower(term: term, from: from, now: now, into: &effects),
+            let index = answeringFollower(term: term, from: from, now: now, into: &effects),
             position.index <= log.lastIndex
         else { return }
-        leadership?.followers[place].installed(position.index, now: now)
-        sendAppends(to: place, now: now, into: &effects)
+        leadership?.followers[index].installed(position.index, now: now)
+        sendAppends(to: index, now: now, into: &effects)
         maybeCommit(now: now, into: &effects)
     }
 

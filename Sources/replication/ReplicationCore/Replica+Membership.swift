@@ -78,8 +78,8 @@ extension Replica {
         guard !voters.isEmpty else {
             throw DatabaseError(.refused, "invalid membership change: no voters given")
         }
-        for (place, member) in next.voters.enumerated() {
-            for other in next.voters[..<place]
+        for (index, member) in next.voters.enumerated() {
+            for other in next.voters[..<index]
             where other.replica == member.replica || other.node == member.node {
                 throw DatabaseError(
                     .refused,

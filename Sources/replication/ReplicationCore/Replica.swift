@@ -182,13 +182,13 @@ public struct Replica: Sendable {
         case .unreachable(let replica):
             unreachable(replica, now: now)
         case .snapshotAdvanced(let replica, let index):
-            guard let place = leadership?.place(of: replica) else { break }
-            leadership?.followers[place].snapshotAdvanced(to: index)
+            guard let slot = leadership?.position(of: replica) else { break }
+            leadership?.followers[slot].snapshotAdvanced(to: index)
         case .snapshotSent(let replica, let position, let succeeded):
             snapshotSent(to: replica, position: position, succeeded: succeeded)
         case .snapshotRequested(let replica):
-            guard let place = leadership?.place(of: replica) else { break }
-            leadership?.requireSnapshot(for: place, applied: applied, into: &effects)
+            guard let slot = leadership?.position(of: replica) else { break }
+            leadership?.requireSnapshot(for: slot, applied: applied, into: &effects)
         case .recordsDropped(let membership):
             dropLog(keeping: membership, now: now, into: &effects)
         case .spill(let event):
@@ -316,8 +316,8 @@ public struct Replica: Sendable {
 
     private mutating func unreachable(_ replica: ReplicaID, now: Instant) {
         if role == .leader {
-            guard let place = leadership?.place(of: replica) else { return }
-            leadership?.followers[place].unreachable()
+            guard let index = leadership?.position(of: replica) else { return }
+            leadership?.followers[index].unreachable()
         } else if replica == leader {
             promiseUntil = boundUntil
             // A pre-vote guards the earlier election; the controller usually still comes first.

@@ -30,19 +30,19 @@ struct StateAge: Sendable {
 
     /// Handles a stamp returned by the leader: `index` covers all writes acknowledged by then.
     mutating func hear(_ stamp: UInt64, upTo index: LogIndex, applied: LogIndex, now: Instant) {
-        let moment = Instant(nanoseconds: stamp &- salt)
-        guard moment >= began, moment <= now else { return }
-        learn(moment, upTo: index, applied: applied)
+        let time = Instant(nanoseconds: stamp &- salt)
+        guard time >= began, time <= now else { return }
+        learn(time, upTo: index, applied: applied)
     }
 
-    mutating func learn(_ moment: Instant, upTo index: LogIndex, applied: LogIndex) {
-        guard moment > (waiting.last?.moment ?? provenAt) else { return }
+    mutating func learn(_ time: Instant, upTo index: LogIndex, applied: LogIndex) {
+        guard time > (waiting.last?.moment ?? provenAt) else { return }
         if waiting.isEmpty, index <= applied {
-            provenAt = moment
+            provenAt = time
             return
         }
         if waiting.count == Self.waitingMax { waiting.removeLast() }
-        waiting.append((moment, index))
+        waiting.append((time, index))
         didApply(applied)
     }
 

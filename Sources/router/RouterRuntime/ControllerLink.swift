@@ -58,9 +58,9 @@ final class ControllerLink {
     var isConnected: Bool { choice.hasCandidate }
 
     /// Whether one that acts would tell this router of new leaders.
-    var hearsActing: Bool { acting != nil }
+    var hearsActiveController: Bool { active != nil }
 
-    private var acting: Int? { choice.active }
+    private var active: Int? { choice.active }
 
     /// Why a controller does not speak with this router, as it said at the last attempt.
     var refusal: String? {
@@ -85,24 +85,24 @@ final class ControllerLink {
 
     /// For the history of load, which has a gap while no controller acts.
     func send(_ clients: [ClientHeat]) {
-        guard !clients.isEmpty, let acting, ends[acting].takesClientHeat else { return }
-        ends[acting].connection?.send(.clientHeat) { writer in
+        guard !clients.isEmpty, let active, ends[active].takesClientHeat else { return }
+        ends[active].connection?.send(.clientHeat) { writer in
             for client in clients { client.encode(into: &writer) }
         }
     }
 
     /// Quotas exist only from level 6 on, so the controller knows the frame.
     func report(_ usage: [QuotaUsage]) {
-        guard let acting else { return }
-        ends[acting].connection?.send(.quotaUsage) { writer in
+        guard let active else { return }
+        ends[active].connection?.send(.quotaUsage) { writer in
             for quota in usage { quota.encode(into: &writer) }
         }
     }
 
     /// A report that reaches no active controller is dropped, since the next transaction repeats it.
     func report(_ report: LinkReport) {
-        guard let acting else { return }
-        ends[acting].connection?.send(.transactionLinks) { report.encode(into: &$0) }
+        guard let active else { return }
+        ends[active].connection?.send(.transactionLinks) { report.encode(into: &$0) }
     }
 
     /// Also to standbys, so that the history survives a failover.
@@ -110,12 +110,12 @@ final class ControllerLink {
 
     /// Compares clocks with the active controller.
     func ping() {
-        guard let acting else { return }
-        ends[acting].connection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
+        guard let active else { return }
+        ends[active].connection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
     }
 
     fileprivate func didMeasure(_ trip: RoundTrip, from index: Int, _ name: String) {
-        guard index == acting else { return }
+        guard index == active else { return }
         host.status.clockOffset.record(
             trip, from: name, now: host.loop.now, wallClock: EventLoop.wallClockNanoseconds())
     }
@@ -150,23 +150,25 @@ final class ControllerLink {
                 acts(index, in: Term(update.to.rawValue >> 32))
             }
         case .standing:
-            let standing = try ControllerStanding(from: &reader)
-            if let levels = standing.levels { router.raiseLevel(to: levels.inForce) }
-            ends[index].takesClientHeat = standing.takesClientHeat
-            guard standing.isActing else {
+            let role = try ControllerRole(from: &reader)
+            if let formatVersions = role.formatVersions {
+                router.raiseFormatVersion(to: formatVersions.finalized)
+            }
+            ends[index].takesClientHeat = role.takesClientHeat
+            guard role.isActive else {
                 ends[index].isWatched = false
                 choice.didStandBy(index)
                 return
             }
             // Those of the first release tell the term with the map only.
-            acts(index, in: standing.levels?.term)
+            acts(index, in: role.formatVersions?.term)
             if !ends[index].isWatched { ends[index].watch(from: router.core.map.revision) }
             sendWaiting()
         case .security: host.keyring.learn(try SecurityState(from: &reader))
         case .quotaShares:
             var shares: [QuotaShare] = []
             while !reader.isAtEnd { shares.append(try QuotaShare(from: &reader)) }
-            if index == acting { router.quotas.apply(shares, now: host.loop.now) }
+            if index == active { router.quotas.apply(shares, now: host.loop.now) }
         case .tableResponse:
             let id = try reader.readUInt32()
             let error = try reader.readError()
@@ -275,7 +277,9 @@ final class ControllerLink {
         }
         requests[id]!.end = target
         let takesOrigin =
-            connection.peer.map { $0.levels.highest >= FormatVersion.hashConversion.rawValue }
+            connection.peer.map {
+                $0.formatVersions.highest >= FormatVersion.hashConversion.rawValue
+            }
             ?? false
         connection.send(.tableRequest) {
             $0.write(id)

@@ -93,7 +93,7 @@ final class NodeClient: RPCConnectionDelegate {
         switch kind {
         case .responses: try router.receiveResponses(from: node, body)
         case .requestCosts: try router.receiveCosts(from: node, body)
-        case .quorumAnswers: try router.receiveQuorumAnswers(from: node, body)
+        case .quorumAnswers: try router.receiveQuorumResponses(from: node, body)
         case .writeFates: try router.receiveFates(from: node, body)
         case .hubEvent: try router.receiveHubEvent(from: node, body)
         case .leaderNotice:

@@ -151,7 +151,7 @@ final class RouterLoop: LoopService {
             role: .router, cluster: cluster, expects: node, name: options.core.name,
             addresses: [
                 (options.announced ?? localAddress).description, options.advertisedAdmin,
-            ], version: BuildInfo.version, levels: .own(from: router.level),
+            ], version: BuildInfo.version, formatVersions: .own(from: router.formatVersion),
             supportsTelemetry: true)
     }
 

@@ -125,8 +125,8 @@ public final class Certificate: @unchecked Sendable {
         let list = OpaquePointer(names)
         defer { GENERAL_NAMES_free(list) }
         var (uris, hosts): ([String], [String]) = ([], [])
-        for place in 0..<OPENSSL_sk_num(list) {
-            guard let value = OPENSSL_sk_value(list, place) else { continue }
+        for index in 0..<OPENSSL_sk_num(list) {
+            guard let value = OPENSSL_sk_value(list, index) else { continue }
             let name = value.assumingMemoryBound(to: GENERAL_NAME.self).pointee
             switch name.type {
             case GEN_URI: uris.append(text(name.d.uniformResourceIdentifier))

@@ -38,8 +38,8 @@ public struct Issuers: Sendable {
     public func end(of certificate: Certificate) -> Int64 {
         var (last, end) = (certificate, certificate.validity.upperBound)
         var rest = current.sorted { $0.validity.upperBound > $1.validity.upperBound }
-        while !last.isSigned(by: last), let place = rest.firstIndex(where: last.isSigned) {
-            last = rest.remove(at: place)
+        while !last.isSigned(by: last), let index = rest.firstIndex(where: last.isSigned) {
+            last = rest.remove(at: index)
             end = min(end, last.validity.upperBound)
         }
         return end

@@ -11,37 +11,39 @@ public enum RootSecret {
     public static func generate() -> Bytes { SecureRandom.bytes(secretByteCount) }
 
     /// The CA and its key, or nil if no secret derives it.
-    public static func signer(for authority: CertificateAuthority, seal: Bytes) -> Signer? {
+    public static func signer(for authority: CertificateAuthority, rootSecret: Bytes) -> Signer? {
         guard authority.number > 0, let known = Certificate(der: authority.certificate) else {
             return nil
         }
-        return secrets(of: seal).reversed().lazy
-            .map { Signer(seal: $0, number: authority.number) }
+        return secrets(of: rootSecret).reversed().lazy
+            .map { Signer(rootSecret: $0, number: authority.number) }
             .first { $0.certificate.publicKey == known.publicKey }
     }
 
     /// The signing CA and its key, or nil if no secret derives it. While the previous CA is
     /// trusted, it is cross-signed by that one, for peers that know only the previous CA.
-    public static func signing(in state: SecurityState, seal: Bytes) -> Signer? {
-        guard let signing = state.signing, let signer = signer(for: signing, seal: seal) else {
+    public static func signing(in state: SecurityState, rootSecret: Bytes) -> Signer? {
+        guard let signing = state.signing, let signer = signer(for: signing, rootSecret: rootSecret)
+        else {
             return nil
         }
         let former = state.authorities.lazy.filter { $0.phase == .leaving }
-            .compactMap { Self.signer(for: $0, seal: seal) }.first
+            .compactMap { Self.signer(for: $0, rootSecret: rootSecret) }.first
         return former.map { signer.vouched(by: $0) } ?? signer
     }
 
     /// Derives the CA with this number from the newest secret. Nil if the root secret is invalid.
-    public static func newest(_ seal: Bytes, number: UInt32) -> Signer? {
-        secrets(of: seal).last.map { Signer(seal: $0, number: number) }
+    public static func newest(_ rootSecret: Bytes, number: UInt32) -> Signer? {
+        secrets(of: rootSecret).last.map { Signer(rootSecret: $0, number: number) }
     }
 
     /// Drops the secrets from which no CA is derived, except the newest.
-    public static func trimmed(_ seal: Bytes, to authorities: [CertificateAuthority]) -> Bytes {
-        let all = secrets(of: seal)
-        return all.enumerated().filter { place, secret in
-            place == all.count - 1
-                || authorities.contains { signer(for: $0, seal: secret) != nil }
+    public static func trimmed(_ rootSecret: Bytes, to authorities: [CertificateAuthority]) -> Bytes
+    {
+        let all = secrets(of: rootSecret)
+        return all.enumerated().filter { index, secret in
+            index == all.count - 1
+                || authorities.contains { signer(for: $0, rootSecret: secret) != nil }
         }.flatMap(\.element)
     }
 
@@ -52,7 +54,7 @@ public enum RootSecret {
     ) -> Bytes {
         let known = secrets(of: own)
         func rank(_ secret: Bytes) -> UInt32 {
-            authorities.filter { signer(for: $0, seal: secret) != nil }.map(\.number).max()
+            authorities.filter { signer(for: $0, rootSecret: secret) != nil }.map(\.number).max()
                 ?? (secret == known.last ? .max : 0)
         }
         let new = secrets(of: offered).filter { !known.contains($0) && rank($0) > 0 }
@@ -62,14 +64,14 @@ public enum RootSecret {
     }
 
     /// Whether these bytes are a well-formed root secret.
-    public static func isValid(_ seal: Bytes) -> Bool {
-        !seal.isEmpty && seal.count % secretByteCount == 0
+    public static func isValid(_ rootSecret: Bytes) -> Bool {
+        !rootSecret.isEmpty && rootSecret.count % secretByteCount == 0
     }
 
-    private static func secrets(of seal: Bytes) -> [Bytes] {
-        guard isValid(seal) else { return [] }
-        return stride(from: 0, to: seal.count, by: secretByteCount).map {
-            Bytes(seal[$0..<$0 + secretByteCount])
+    private static func secrets(of rootSecret: Bytes) -> [Bytes] {
+        guard isValid(rootSecret) else { return [] }
+        return stride(from: 0, to: rootSecret.count, by: secretByteCount).map {
+            Bytes(rootSecret[$0..<$0 + secretByteCount])
         }
     }
 }

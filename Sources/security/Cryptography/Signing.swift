@@ -16,8 +16,8 @@ public struct Signer: Sendable {
 
     /// Derives the cluster's CA of this number from the root secret. Every holder of the secret
     /// gets the same CA, whose certificates differ at most in their signature.
-    public init(seal: Bytes, number: UInt32) {
-        let key = PrivateKey(derivedFrom: seal, for: "rangekeeper authority \(number)")
+    public init(rootSecret: Bytes, number: UInt32) {
+        let key = PrivateKey(derivedFrom: rootSecret, for: "rangekeeper authority \(number)")
         self.key = key
         name = "Rangekeeper authority \(number)"
         certificate = Self.make(
@@ -61,8 +61,8 @@ public struct Signer: Sendable {
         if isAddress(text) { return true }
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         return text.utf8.count <= 253
-            && parts.enumerated().allSatisfy { place, part in
-                place == 0 && part == "*" && parts.count > 2
+            && parts.enumerated().allSatisfy { index, part in
+                index == 0 && part == "*" && parts.count > 2
                     || (1...63).contains(part.utf8.count)
                         && part.utf8.allSatisfy {
                             (0x30...0x39).contains($0) || (0x41...0x5A).contains($0)

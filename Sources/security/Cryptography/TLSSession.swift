@@ -76,8 +76,8 @@ public final class TLSSession {
     /// For a client, the server's whole chain, leaf first. It is unverified with `dialsAnybody`.
     public var peerChain: [Certificate] {
         guard let chain = SSL_get_peer_cert_chain(session) else { return [] }
-        return (0..<OPENSSL_sk_num(chain)).compactMap { place in
-            guard let value = OPENSSL_sk_value(chain, place) else { return nil }
+        return (0..<OPENSSL_sk_num(chain)).compactMap { index in
+            guard let value = OPENSSL_sk_value(chain, index) else { return nil }
             let certificate = OpaquePointer(value)
             X509_up_ref(certificate)
             return Certificate(taking: certificate)

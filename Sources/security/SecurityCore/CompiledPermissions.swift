@@ -8,7 +8,7 @@ public struct CompiledPermissions: Sendable {
         var beginning: Bytes
         /// What follows that: nothing, anything, or what only the pattern knows.
         var rest: Rest
-        var rights: TablePermissions
+        var permissions: TablePermissions
 
         func matches(_ name: UnsafeRawBufferPointer) -> Bool {
             guard name.count >= beginning.count, name.starts(with: beginning) else { return false }
@@ -38,21 +38,21 @@ public struct CompiledPermissions: Sendable {
                 beginning: beginning,
                 rest: rest.isEmpty
                     ? .nothing : rest.elementsEqual("*".utf8) ? .anything : .pattern(rule.pattern),
-                rights: rule.rights)
+                permissions: rule.permissions)
         }
         var everywhere: TablePermissions = []
         for case let rule in compiled where rule.beginning.isEmpty {
-            if case .anything = rule.rest { everywhere.formUnion(rule.rights) }
+            if case .anything = rule.rest { everywhere.formUnion(rule.permissions) }
         }
         self.everywhere = everywhere
-        self.rules = compiled.filter { !everywhere.isSuperset(of: $0.rights) }
+        self.rules = compiled.filter { !everywhere.isSuperset(of: $0.permissions) }
     }
 
     /// Whether all of `wanted` is allowed on `name`. Rules add up.
     public func cover(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
         var missing = wanted.subtracting(everywhere)
-        for rule in rules where !missing.isDisjoint(with: rule.rights) {
-            if rule.matches(name) { missing.subtract(rule.rights) }
+        for rule in rules where !missing.isDisjoint(with: rule.permissions) {
+            if rule.matches(name) { missing.subtract(rule.permissions) }
         }
         return missing.isEmpty
     }
@@ -61,15 +61,15 @@ public struct CompiledPermissions: Sendable {
         name.withUnsafeBytes { cover(wanted, on: $0) }
     }
 
-    /// Every name with one of `rights` starts with one of these.
-    public func prefixes(of rights: TablePermissions) -> [Bytes] {
-        guard everywhere.isDisjoint(with: rights) else { return [[]] }
-        return rules.filter { !$0.rights.isDisjoint(with: rights) }.map(\.beginning)
+    /// Every name with one of `permissions` starts with one of these.
+    public func prefixes(of permissions: TablePermissions) -> [Bytes] {
+        guard everywhere.isDisjoint(with: permissions) else { return [[]] }
+        return rules.filter { !$0.permissions.isDisjoint(with: permissions) }.map(\.beginning)
     }
 
-    /// The common prefix of all keys that may have one of `rights`. Nil if there are none.
-    public func commonBeginning(of rights: TablePermissions) -> Bytes? {
-        let beginnings = prefixes(of: rights)
+    /// The common prefix of all keys that may have one of `permissions`. Nil if there are none.
+    public func commonBeginning(of permissions: TablePermissions) -> Bytes? {
+        let beginnings = prefixes(of: permissions)
         guard let first = beginnings.first else { return nil }
         return beginnings.reduce(first) { common, other in
             Bytes(zip(common, other).prefix { $0 == $1 }.map(\.0))

@@ -24,12 +24,12 @@ extension SecurityState {
 extension User {
     fileprivate func readsAll(_ scope: RecordScope) -> Bool {
         switch scope {
-        case .table(let name): rights(on: Bytes(name.utf8)).contains(.read)
+        case .table(let name): permissions(on: Bytes(name.utf8)).contains(.read)
         case .keyspace: CompiledPermissions(rules).everywhere.contains(.read)
         }
     }
 
     fileprivate func readsAny(_ scope: RecordScope) -> Bool {
-        scope == .keyspace ? rules.contains { $0.rights.contains(.read) } : readsAll(scope)
+        scope == .keyspace ? rules.contains { $0.permissions.contains(.read) } : readsAll(scope)
     }
 }

@@ -75,12 +75,12 @@ public struct LoginThrottle: Sendable {
             separator: ":", omittingEmptySubsequences: false)
         guard parts.count > 2, !host.contains(".") else { return host }
         var groups: [Substring] = []
-        for (place, part) in parts.enumerated() {
+        for (index, part) in parts.enumerated() {
             if !part.isEmpty {
                 groups.append(part)
-            } else if place > 0, place < parts.count - 1 {
+            } else if index > 0, index < parts.count - 1 {
                 // `::` stands for as many zeros as are missing of eight.
-                let rest = parts[(place + 1)...].count { !$0.isEmpty }
+                let rest = parts[(index + 1)...].count { !$0.isEmpty }
                 groups += Array(repeating: "0", count: max(0, 8 - groups.count - rest))
             }
         }

@@ -61,11 +61,11 @@ public struct TablePermissions: OptionSet, Hashable, Sendable {
 /// Permissions on all names that match a pattern.
 public struct AccessRule: Hashable, Sendable {
     public var pattern: GlobPattern
-    public var rights: TablePermissions
+    public var permissions: TablePermissions
 
-    public init(_ pattern: GlobPattern, _ rights: TablePermissions) {
+    public init(_ pattern: GlobPattern, _ permissions: TablePermissions) {
         self.pattern = pattern
-        self.rights = rights
+        self.permissions = permissions
     }
 }
 
@@ -97,10 +97,10 @@ public struct User: Hashable, Sendable {
         self.rules = rules
     }
 
-    public func rights(on name: Bytes) -> TablePermissions {
-        rules.reduce(into: []) { rights, rule in
-            if !rights.isSuperset(of: rule.rights), rule.pattern.matches(name) {
-                rights.formUnion(rule.rights)
+    public func permissions(on name: Bytes) -> TablePermissions {
+        rules.reduce(into: []) { permissions, rule in
+            if !permissions.isSuperset(of: rule.permissions), rule.pattern.matches(name) {
+                permissions.formUnion(rule.permissions)
             }
         }
     }
@@ -112,7 +112,7 @@ public struct User: Hashable, Sendable {
         writer.write(role?.rawValue ?? 0)
         writer.write(list: rules) { writer, rule in
             writer.write(rule.pattern.bytes)
-            writer.write(rule.rights.rawValue)
+            writer.write(rule.permissions.rawValue)
         }
     }
 

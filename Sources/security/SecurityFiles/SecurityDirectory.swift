@@ -27,7 +27,7 @@ public struct SecurityDirectory: Sendable {
         public var chain: [Certificate] = []
         public var hostChain: [Certificate] = []
         public var state: SecurityState?
-        public var seal: Bytes?
+        public var rootSecret: Bytes?
 
         public init() {}
     }
@@ -75,7 +75,7 @@ public struct SecurityDirectory: Sendable {
             content.hostChain = newest.hostChain
         }
         content.state = found.compactMap(\.state).max { $0.number < $1.number }
-        content.seal = found.compactMap(\.seal).first
+        content.rootSecret = found.compactMap(\.rootSecret).first
         var remarks = errors.map(\.message)
         if found.contains(where: { !$0.isSame(as: content) }) {
             remarks.append(
@@ -135,8 +135,8 @@ public struct SecurityDirectory: Sendable {
             }
         }
         if let bytes = try bytes(of: .seal, in: directory) {
-            content.seal = RootSecretText.decode(bytes)
-            guard content.seal != nil else {
+            content.rootSecret = RootSecretText.decode(bytes)
+            guard content.rootSecret != nil else {
                 throw damage(
                     .seal, directory,
                     "restore it from another controller or from a backup")
@@ -201,7 +201,7 @@ extension SecurityDirectory.Content {
     fileprivate func bytes(of file: SecurityDirectory.File) -> Bytes? {
         switch file {
         case .state: state.map { SecurityStateFile.encode($0) }
-        case .seal: seal.map { RootSecretText.encode($0) }
+        case .seal: rootSecret.map { RootSecretText.encode($0) }
         case .host: hostChain.isEmpty ? nil : hostChain.flatMap(\.pem)
         case .key: key?.pem
         case .certificate: chain.isEmpty ? nil : chain.flatMap(\.pem)
@@ -211,9 +211,9 @@ extension SecurityDirectory.Content {
 
 /// The CA root secret as text: 64 hexadecimal digits per secret, as from `openssl rand -hex 32`.
 public enum RootSecretText {
-    public static func encode(_ seal: Bytes) -> Bytes {
+    public static func encode(_ rootSecret: Bytes) -> Bytes {
         var text = ""
-        for (index, byte) in seal.enumerated() {
+        for (index, byte) in rootSecret.enumerated() {
             text += hex(UInt64(byte), count: 2)
             if index % RootSecret.secretByteCount == RootSecret.secretByteCount - 1 { text += "\n" }
         }
@@ -226,12 +226,12 @@ public enum RootSecretText {
         guard !digits.isEmpty, digits.count % (2 * RootSecret.secretByteCount) == 0 else {
             return nil
         }
-        var seal: Bytes = []
-        for place in stride(from: 0, to: digits.count, by: 2) {
-            let pair = String(decoding: digits[place...place + 1], as: UTF8.self).lowercased()
+        var rootSecret: Bytes = []
+        for index in stride(from: 0, to: digits.count, by: 2) {
+            let pair = String(decoding: digits[index...index + 1], as: UTF8.self).lowercased()
             guard let byte = UInt64(hex: pair, count: 2) else { return nil }
-            seal.append(UInt8(byte))
+            rootSecret.append(UInt8(byte))
         }
-        return seal
+        return rootSecret
     }
 }

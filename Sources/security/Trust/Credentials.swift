@@ -17,7 +17,7 @@ public struct Credentials: Sendable {
     public internal(set) var state: SecurityState
     /// The CAs from `settings.files`, which are trusted besides those of `state`.
     var roots: [Certificate] = []
-    /// Follows `trusted` and the own chain, by `noteIssuers`.
+    /// Follows `trusted` and the own chain, by `recordIssuers`.
     public private(set) var issuers = Issuers()
     /// The join token, or nil if there is none.
     var token: Result<JoinToken, DatabaseError>?
@@ -56,7 +56,7 @@ public struct Credentials: Sendable {
         if let neighbour = Self.neighbour(settings) {
             join(neighbour, at: EventLoop.wallClockNanoseconds() / 1_000_000)
         }
-        noteIssuers()
+        recordIssuers()
     }
 
     /// A renamed daemon is a new identity, so it joins again with a new key.
@@ -99,7 +99,7 @@ public struct Credentials: Sendable {
     static func neighbour(_ settings: KeyringSettings) -> SecurityDirectory.Content? {
         settings.controller.flatMap {
             try? SecurityDirectory([$0 + "/security"]).read().content
-        }.flatMap { $0.seal == nil || $0.state == nil ? nil : $0 }
+        }.flatMap { $0.rootSecret == nil || $0.state == nil ? nil : $0 }
     }
 
     /// The contents of the files for an operator's own CA.
@@ -187,8 +187,9 @@ public struct Credentials: Sendable {
     }
 
     private mutating func loadRootSecret() throws(DatabaseError) {
-        if content.seal == nil, let path = settings.seal {
-            guard let bytes = try DurableFile.read(path), let seal = RootSecretText.decode(bytes)
+        if content.rootSecret == nil, let path = settings.rootSecretFile {
+            guard let bytes = try DurableFile.read(path),
+                let rootSecret = RootSecretText.decode(bytes)
             else {
                 throw DatabaseError(
                     .invalidRequest,
@@ -196,7 +197,7 @@ public struct Credentials: Sendable {
                         + " (openssl rand -hex 32)"
                 )
             }
-            content.seal = seal
+            content.rootSecret = rootSecret
             unsaved.insert(.seal)
         }
         guard settings.foundsClosed, token == nil, content.state == nil,
@@ -210,7 +211,7 @@ public struct Credentials: Sendable {
     /// All founders derive the same CAs from the same root secret.
     private mutating func firstAuthorities() throws(DatabaseError) -> [CertificateAuthority] {
         guard roots.isEmpty else { return Self.authorities(roots[...]) }
-        if content.seal == nil {
+        if content.rootSecret == nil {
             guard settings.foundsAlone else {
                 throw DatabaseError(
                     .invalidRequest,
@@ -219,10 +220,10 @@ public struct Credentials: Sendable {
                         + " rand -hex 32). To join an existing cluster, set join.token (kvctl"
                         + " join-token create --role controller)")
             }
-            content.seal = RootSecret.generate()
+            content.rootSecret = RootSecret.generate()
             unsaved.insert(.seal)
         }
-        guard let signer = content.seal.flatMap({ RootSecret.newest($0, number: 1) }) else {
+        guard let signer = content.rootSecret.flatMap({ RootSecret.newest($0, number: 1) }) else {
             preconditionFailure("internal error: the validated CA root secret is invalid")
         }
         return [CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)]
@@ -303,11 +304,11 @@ extension Credentials {
 
     /// The signer of a controller that has the cluster's root secret.
     private var signer: Signer? {
-        identity.kind == .controller ? Self.signer(content.seal, state) : nil
+        identity.kind == .controller ? Self.signer(content.rootSecret, state) : nil
     }
 
-    private static func signer(_ seal: Bytes?, _ state: SecurityState) -> Signer? {
-        seal.flatMap { RootSecret.signing(in: state, seal: $0) }
+    private static func signer(_ rootSecret: Bytes?, _ state: SecurityState) -> Signer? {
+        rootSecret.flatMap { RootSecret.signing(in: state, rootSecret: $0) }
     }
 
     private func isDue(_ seconds: Int64) -> Bool {
@@ -394,7 +395,7 @@ extension Credentials {
         guard certificate == nil, let known = neighbour.state, known.mode != .open,
             !known.revocations.contains(where: { $0.identity == identity }),
             !settings.directories.isEmpty, Identity.isValidName(identity.name),
-            let signer = Self.signer(neighbour.seal, known)
+            let signer = Self.signer(neighbour.rootSecret, known)
         else { return false }
         takeCertificate(of: signer, at: now)
         _ = learn(identity.kind == .node ? known.withoutPasswords : known)
@@ -484,7 +485,7 @@ extension Credentials {
             name: name, builtIn: builtIn.compactMap { Certificate(der: $0.certificate) })
     }
 
-    mutating func noteIssuers() {
+    mutating func recordIssuers() {
         issuers.update(
             trusted: trusted, intermediates: Array(content.chain.dropFirst()),
             cluster: clusterBinding)

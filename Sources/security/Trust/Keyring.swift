@@ -118,7 +118,7 @@ public final class Keyring {
     public func secure(_ transport: RPCTransport) {
         transport.security = self
         self.transport = transport
-        transport.didRefuse = { [weak self] in self?.note($1, from: $0) }
+        transport.didRefuse = { [weak self] in self?.record($1, from: $0) }
         transport.wasRefused = { [weak self] address, _ in self?.wasRefused(by: address) }
     }
 
@@ -138,9 +138,9 @@ public final class Keyring {
         repeated.list(now: loop.now)
     }
 
-    private func note(_ error: DatabaseError, from address: SocketAddress) {
+    private func record(_ error: DatabaseError, from address: SocketAddress) {
         if error.code == .unauthenticated {
-            repeated.note(address.host, error.message, now: loop.now)
+            repeated.record(address.host, error.message, now: loop.now)
         }
         let reason = Figures.reasons.contains(error.code) ? error.code : .refused
         figures.refusals.withLock { $0[reason, default: 0] += 1 }
@@ -180,7 +180,7 @@ public final class Keyring {
     public var certificate: Certificate? { credentials.certificate }
     /// When `certificate` or a CA in its chain expires, in seconds since 1970.
     public var chainExpiry: Int64 { figures.end.load(ordering: .relaxed) }
-    public var seal: Bytes? { credentials.content.seal }
+    public var rootSecret: Bytes? { credentials.content.rootSecret }
 
     /// A router's context for Redis clients, whose certificate is optional. Nil without its own.
     public var clients: TLSContext? { contexts.clients }
@@ -229,16 +229,16 @@ public final class Keyring {
     }
 
     /// On a controller, durably stores a root secret that was generated or received.
-    public func store(seal: Bytes) throws(DatabaseError) {
+    public func store(rootSecret: Bytes) throws(DatabaseError) {
         var content = credentials.content
-        content.seal = seal
+        content.rootSecret = rootSecret
         try directory.write(content, [.seal])
-        credentials.content.seal = seal
+        credentials.content.rootSecret = rootSecret
         step()
     }
 
     private func didChange() {
-        credentials.noteIssuers()
+        credentials.recordIssuers()
         makeContexts()
         save()
         reviewSoon()

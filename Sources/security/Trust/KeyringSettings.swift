@@ -27,7 +27,7 @@ public struct KeyringSettings: Sendable {
     /// A local controller's data directory. A daemon that can read its root secret needs no token.
     public var controller: String?
     /// For controllers, the file with the root secret, in the format of `RootSecretText`.
-    public var seal: String?
+    public var rootSecretFile: String?
     public var files: Files?
     /// For routers, the oldest TLS version that Redis clients may use.
     private(set) var clientTLSVersion = TLSContext.Version.tls13

@@ -11,7 +11,7 @@ struct RefusalLog {
     }
 
     private struct Note {
-        var toldAt: Instant
+        var reportedAt: Instant
         /// The identical refusals that were suppressed since then.
         var leftOut = 0
     }
@@ -26,14 +26,14 @@ struct RefusalLog {
     mutating func take(_ reason: String, from host: String, at now: Instant) -> Int? {
         let subject = Subject(host: host, reason: reason)
         let known = notes[subject]
-        if let known, now - known.toldAt < Self.interval {
-            notes[subject] = Note(toldAt: known.toldAt, leftOut: known.leftOut + 1)
+        if let known, now - known.reportedAt < Self.interval {
+            notes[subject] = Note(reportedAt: known.reportedAt, leftOut: known.leftOut + 1)
             return nil
         }
         if notes.count >= Self.notesMax {
-            notes = notes.filter { now - $0.value.toldAt < Self.interval }
+            notes = notes.filter { now - $0.value.reportedAt < Self.interval }
         }
-        if notes.count < Self.notesMax { notes[subject] = Note(toldAt: now) }
+        if notes.count < Self.notesMax { notes[subject] = Note(reportedAt: now) }
         return 1 + (known?.leftOut ?? 0)
     }
 }

@@ -17,7 +17,7 @@ struct RepeatedRefusals {
 
     private var seen: [Cause: (reason: String, count: Int, at: Instant)] = [:]
 
-    mutating func note(_ host: String, _ reason: String, now: Instant) {
+    mutating func record(_ host: String, _ reason: String, now: Instant) {
         seen = seen.filter { now - $0.value.at <= Self.memory }
         let cause = Cause(host: host, text: reason.prefix { $0 != ";" })
         let known = seen[cause]

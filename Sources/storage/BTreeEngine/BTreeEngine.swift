@@ -94,7 +94,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
 
     // MARK: Writing
 
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
+    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
         try tree.write(writes)
     }
 
@@ -137,7 +137,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     }
 
     /// A write never waits.
-    var lacksRoom: Bool { false }
+    var lacksSpace: Bool { false }
     var obstacle: WriteStallReason? { nil }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
@@ -161,7 +161,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         statistics.diskBytes = tree.allocatedBytes
         // A small map that is hardly used must not limit the disk's other engine.
         let room = tree.mapBytes - min(tree.mapBytes, statistics.liveBytes)
-        if room < statistics.liveBytes { statistics.roomBytes = room }
+        if room < statistics.liveBytes { statistics.spaceBytes = room }
         statistics.scrubBytes = tree.fileBytes + tree.usedBytes
         return statistics
     }

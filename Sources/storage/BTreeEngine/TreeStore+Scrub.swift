@@ -9,19 +9,19 @@ import StorageAPI
 extension TreeStore {
     private static let pieceBytes = 256 << 10
 
-    public func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
-        guard try readFile(pace) else { return false }
+    public func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+        guard try readFile(rateLimiter) else { return false }
         var next: Bytes? = []
         while let name = next {
-            guard pace.willRead(Self.pieceBytes) else { return false }
+            guard rateLimiter.willRead(Self.pieceBytes) else { return false }
             let (bytes, last) = try tree.verify(behind: name, bytesMax: Self.pieceBytes)
-            pace.didRead(bytes)
+            rateLimiter.didRead(bytes)
             next = last
         }
         return true
     }
 
-    private func readFile(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+    private func readFile(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         let file = path + "/data.mdb"
         var descriptor = open(file, O_RDONLY | O_CLOEXEC | __O_DIRECT)
         if descriptor < 0, errno == EINVAL { descriptor = open(file, O_RDONLY | O_CLOEXEC) }
@@ -34,10 +34,10 @@ extension TreeStore {
         let end = Int(statistics.diskBytes)
         var offset = 0
         while offset < end {
-            guard pace.willRead(buffer.count) else { return false }
+            guard rateLimiter.willRead(buffer.count) else { return false }
             let count = pread(descriptor, buffer.baseAddress, buffer.count, off_t(offset))
             let code = errno
-            pace.didRead(max(0, count))
+            rateLimiter.didRead(max(0, count))
             guard count >= 0 else { throw unreadable("\(file): offset \(offset)", code) }
             guard count > 0 else { break }
             offset += count

@@ -11,7 +11,7 @@ import KVBase
 import StorageAPI
 
 extension LSMStore {
-    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+    func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         // Files that are made while this runs are left to the next time.
         for name in liveFiles() {
             // The database is long done with many of them when their turn comes. Listing its files takes its global
@@ -19,7 +19,7 @@ extension LSMStore {
             guard access(path + "/" + name, F_OK) == 0 || liveFiles().contains(name) else {
                 continue
             }
-            guard try check(name, pace) else { return false }
+            guard try check(name, rateLimiter) else { return false }
         }
         return true
     }
@@ -33,18 +33,21 @@ extension LSMStore {
         }.sorted()
     }
 
-    /// False when `pace` ended it.
-    private func check(_ name: String, _ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+    /// False when `rateLimiter` ended it.
+    private func check(_ name: String, _ rateLimiter: any ScrubRateLimiter) throws(DatabaseError)
+        -> Bool
+    {
         let file = path + (name.hasPrefix("/") ? "" : "/") + name
-        let holder = ScrubLimiterBox(pace)
+        let holder = ScrubLimiterBox(rateLimiter)
         var message = [CChar](repeating: 0, count: 1_024)
         let result = withExtendedLifetime(holder) {
             var calls = rangekeeper_read_pace(
                 context: Unmanaged.passUnretained(holder).toOpaque(),
                 will_read: { context, bytes in
-                    ScrubLimiterBox.of(context).pace.willRead(bytes) ? 1 : 0
+                    ScrubLimiterBox.of(context).rateLimiter.willRead(bytes) ? 1 : 0
                 },
-                did_read: { context, bytes in ScrubLimiterBox.of(context).pace.didRead(bytes) })
+                did_read: { context, bytes in ScrubLimiterBox.of(context).rateLimiter.didRead(bytes)
+                })
             return Int(rangekeeper_check_table(file, &calls, &message, message.count))
         }
         if result == RANGEKEEPER_TABLE_WHOLE { return true }
@@ -59,8 +62,8 @@ extension LSMStore {
 
 /// Passes the rate limiter through a C callback.
 private final class ScrubLimiterBox {
-    let pace: any ScrubRateLimiter
-    init(_ pace: any ScrubRateLimiter) { self.pace = pace }
+    let rateLimiter: any ScrubRateLimiter
+    init(_ rateLimiter: any ScrubRateLimiter) { self.rateLimiter = rateLimiter }
 
     static func of(_ context: UnsafeMutableRawPointer?) -> ScrubLimiterBox {
         guard let context else {

@@ -127,12 +127,12 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         writes.memoryBytes >= options.tableBytesMax
     }
 
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
+    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
         awaitCompaction(before: writes.size.memoryBytes)
         try deferCompactionsIfSlicesAreExpected()
         let deleted = Array(writes.deleted.ranges).filter(mayHaveRecords)
         let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
-        guard let file = try makeTable(of: records, deleting: deleted, waitsForRoom: waitsForRoom)
+        guard let file = try makeTable(of: records, deleting: deleted, waitsForSpace: waitsForSpace)
         else { return }
         func ingest() throws(DatabaseError) {
             try patiently { () throws(DatabaseError) in try take(file, hidesFromSnapshots: true) }
@@ -172,7 +172,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try deferCompactionsIfSlicesAreExpected()
         let deleted = Self.join(slice.cleared, across: { _ in false }).filter(mayHaveRecords)
         guard
-            let file = try makeTable(of: SliceCursor(slice), deleting: deleted, waitsForRoom: false)
+            let file = try makeTable(
+                of: SliceCursor(slice), deleting: deleted, waitsForSpace: false)
         else { return }
         // Hiding a file takes a sequence number, and RocksDB rewrites each file of the last level that has one.
         let hides = hasOldSnapshot
@@ -193,7 +194,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Returns the path of a synced table file; nil if there is nothing to write.
     private func makeTable(
-        of records: some ChangeCursor, deleting deleted: [KeyRange], waitsForRoom: Bool
+        of records: some ChangeCursor, deleting deleted: [KeyRange], waitsForSpace: Bool
     ) throws(DatabaseError) -> String? {
         while records.isValid, records.isInDeletedRange { records.next() }
         guard records.isValid || !deleted.isEmpty else { return nil }
@@ -202,7 +203,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
         do throws(DatabaseError) {
-            try patiently(waitsForRoom) { () throws(DatabaseError) in
+            try patiently(waitsForSpace) { () throws(DatabaseError) in
                 try writeTable(records, deleted, file)
             }
         } catch {
@@ -316,7 +317,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     var levelZeroFiles: Int { Int(text("rocksdb.num-files-at-level0")) ?? 0 }
 
-    var lacksRoom: Bool { rangekeeper_patience_lack(patience) != 0 }
+    var lacksSpace: Bool { rangekeeper_patience_lack(patience) != 0 }
 
     func endWaiting() {
         isEnding.store(true, ordering: .relaxed)

@@ -21,8 +21,8 @@ public struct EmptySpans: Sendable {
 
     /// Returns a later key at which a scan from `key` may begin, or nil if there is none.
     public func start(for key: UnsafeRawBufferPointer) -> Bytes? {
-        guard let place = place(of: key) else { return nil }
-        return spans[place].end
+        guard let index = position(of: key) else { return nil }
+        return spans[index].end
     }
 
     /// Records that a scan of the range found only tombstones, `deleted` in number.
@@ -49,17 +49,17 @@ public struct EmptySpans: Sendable {
     public mutating func apply(_ batch: EngineBatch) {
         guard !spans.isEmpty else { return }
         batch.forEachOperation { operation in
-            guard case .put(let put, _) = operation, let place = place(of: put) else { return }
+            guard case .put(let put, _) = operation, let index = position(of: put) else { return }
             guard put.count < Self.keyBytesMax else {
-                spans.remove(at: place)
+                spans.remove(at: index)
                 return
             }
             let key = Bytes(put)
             let parts = [
-                KeyRange(start: spans[place].start, end: key),
-                KeyRange(start: key + [0], end: spans[place].end),
+                KeyRange(start: spans[index].start, end: key),
+                KeyRange(start: key + [0], end: spans[index].end),
             ]
-            spans.replaceSubrange(place...place, with: parts.filter { !$0.isEmpty })
+            spans.replaceSubrange(index...index, with: parts.filter { !$0.isEmpty })
             if spans.count > Self.spansMax { spans.removeFirst() }
         }
     }
@@ -67,7 +67,7 @@ public struct EmptySpans: Sendable {
     /// Forgets the spans in a range that may now have records anywhere.
     public mutating func forget(_ range: KeyRange) { spans.removeAll { $0.overlaps(range) } }
 
-    private func place(of key: UnsafeRawBufferPointer) -> Int? {
+    private func position(of key: UnsafeRawBufferPointer) -> Int? {
         let next = spans.firstPlace { $0.start.withUnsafeBytes { compareBytes($0, key) } > 0 }
         return next > 0 && spans[next - 1].contains(key) ? next - 1 : nil
     }

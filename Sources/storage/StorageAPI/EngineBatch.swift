@@ -65,12 +65,12 @@ public struct EngineBatch: Sendable {
         bytes.append(contentsOf: to)
     }
 
-    /// Calls `body` with the value of the put that was added when `byteCount` was `place`.
-    public func withValue<R>(ofPutAt place: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
+    /// Calls `body` with the value of the put that was added when `byteCount` was `index`.
+    public func withValue<R>(ofPutAt index: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         bytes.withUnsafeBytes { buffer in
-            guard case .put(_, let value) = Self.operation(in: buffer, at: start + place).0 else {
+            guard case .put(_, let value) = Self.operation(in: buffer, at: start + index).0 else {
                 preconditionFailure(
-                    "internal error: the write batch has no put at position \(place)")
+                    "internal error: the write batch has no put at position \(index)")
             }
             return body(value)
         }
@@ -153,8 +153,8 @@ public struct KeptBatches: Sendable {
 
     public var byteCount: Int { bytes.count }
 
-    /// Calls `body` with the operation at offset `place`. Precondition: one begins there.
-    public func withOperation<R>(at place: Int, _ body: (EngineOperation) -> R) -> R {
-        bytes.withUnsafeBytes { body(EngineBatch.operation(in: $0, at: place).0) }
+    /// Calls `body` with the operation at offset `index`. Precondition: one begins there.
+    public func withOperation<R>(at index: Int, _ body: (EngineOperation) -> R) -> R {
+        bytes.withUnsafeBytes { body(EngineBatch.operation(in: $0, at: index).0) }
     }
 }

@@ -99,10 +99,10 @@ public protocol StorageEngine: EngineReader {
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
 
     /// Reads what is on disk and checks it against its checksums, as far as the engine has any. False
-    /// when `pace` ended it. Throws an error with the fault `.damaged` that names the file where something
+    /// when `rateLimiter` ended it. Throws an error with the fault `.damaged` that names the file where something
     /// is wrong, and others when files cannot be read. On any one thread, beside everything else but
     /// `close`.
-    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool
+    func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool
 
     /// Whether so much is unflushed that another batch might block. Ask before each batch that can
     /// wait, since the calls also measure how long writes are held back.
@@ -157,7 +157,7 @@ public struct EngineStatistics: Hashable, Sendable {
     /// Bytes of its files.
     public var diskBytes: UInt64 = 0
     /// How much more it can store, if it is near a limit other than the file system's.
-    public var roomBytes = UInt64.max
+    public var spaceBytes = UInt64.max
     /// What a scrub reads.
     public var scrubBytes: UInt64 = 0
     /// Memory held for buffers, caches and indexes.
@@ -200,7 +200,7 @@ public struct EngineStatistics: Hashable, Sendable {
     public mutating func add(_ other: EngineStatistics) {
         liveBytes += other.liveBytes
         diskBytes += other.diskBytes
-        roomBytes = min(roomBytes, other.roomBytes)
+        spaceBytes = min(spaceBytes, other.spaceBytes)
         scrubBytes += other.scrubBytes
         memoryBytes += other.memoryBytes
         unflushedBytes += other.unflushedBytes

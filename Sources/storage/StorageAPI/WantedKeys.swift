@@ -33,14 +33,14 @@ public struct WantedKeys: Sendable {
         return true
     }
 
-    /// Precondition: `place < count`.
+    /// Precondition: `index < count`.
     @inlinable
-    public func withKey<R>(at place: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
+    public func withKey<R>(at index: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         bytes.withUnsafeBytes {
-            body(UnsafeRawBufferPointer(rebasing: $0[start(of: place)..<ends[place]]))
+            body(UnsafeRawBufferPointer(rebasing: $0[start(of: index)..<ends[index]]))
         }
     }
 
     @inlinable
-    func start(of place: Int) -> Int { place == 0 ? 0 : ends[place - 1] }
+    func start(of index: Int) -> Int { index == 0 ? 0 : ends[index - 1] }
 }

@@ -49,7 +49,7 @@ public protocol BaseStore: BaseReader {
 
     /// Makes the changes durable atomically. They may be written again after a transient fault. The
     /// owner's thread does not wait for disk space.
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError)
+    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError)
 
     /// Does the slow work before `write` that need not keep checkpoints waiting.
     func prepare(for slice: Slice)
@@ -68,7 +68,7 @@ public protocol BaseStore: BaseReader {
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool
 
     /// Whether a write is waiting for disk space or descriptors.
-    var lacksRoom: Bool { get }
+    var lacksSpace: Bool { get }
 
     /// Why it takes no writes at present, or only slowly; nil: it does.
     var obstacle: WriteStallReason? { get }
@@ -77,7 +77,7 @@ public protocol BaseStore: BaseReader {
     func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
-    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool
+    func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool
     var statistics: EngineStatistics { get }
     func endWaiting()
     func close()

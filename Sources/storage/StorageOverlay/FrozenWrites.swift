@@ -61,7 +61,7 @@ public final class RecentCursor: ChangeCursor {
                 count += 1
             }
         }
-        for place in stride(from: count / 2 - 1, through: 0, by: -1) { sink(from: place) }
+        for index in stride(from: count / 2 - 1, through: 0, by: -1) { sink(from: index) }
         lookAtFirst()
     }
 
@@ -108,13 +108,13 @@ public final class RecentCursor: ChangeCursor {
     }
 
     private func sink(from start: Int) {
-        var place = start
-        while 2 * place + 1 < count {
-            var child = 2 * place + 1
+        var index = start
+        while 2 * index + 1 < count {
+            var child = 2 * index + 1
             if child + 1 < count, Head.isBefore(heads[child + 1], heads[child]) { child += 1 }
-            guard Head.isBefore(heads[child], heads[place]) else { return }
-            swap(&heads[child], &heads[place])
-            place = child
+            guard Head.isBefore(heads[child], heads[index]) else { return }
+            swap(&heads[child], &heads[index])
+            index = child
         }
     }
 }

@@ -34,7 +34,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
         /// Whether the last flush failed for lack of disk space.
-        var lacksRoom = false
+        var lacksSpace = false
         /// The first permanent failure of a checkpoint.
         var failure: DatabaseError?
         var stalls = StallClock()
@@ -98,16 +98,16 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     private func makeRoom() throws(DatabaseError) {
         // If the store has no space either, the wait could be unbounded.
-        guard !lacksRoom else { return }
+        guard !lacksSpace else { return }
         layers.withLock { $0.stalls.begin(base.obstacle ?? .memtables) }
         defer { layers.withLock { $0.stalls.end() } }
         do throws(DatabaseError) {
             // A checkpoint that is under way may find that out only now.
-            while !lacksRoom, layers.withLock({ $0.memoryBytes }) > bounds.bytesMax {
+            while !lacksSpace, layers.withLock({ $0.memoryBytes }) > bounds.bytesMax {
                 let done: Void? = try checkpointing.withLockIfAvailable {
                     (_) throws(DatabaseError) in
                     layers.withLock { if $0.closed.isEmpty { $0.closeActive() } }
-                    _ = try writeClosed(waitsForRoom: false)
+                    _ = try writeClosed(waitsForSpace: false)
                 }
                 if done == nil { usleep(Self.pauseMicroseconds) }
             }
@@ -122,9 +122,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func checkpoint() throws(DatabaseError) {
         try checkpointing.withLock { (_) throws(DatabaseError) in
             // Write the leftovers first, so the newest changes stay together while space is short.
-            var bytes = try writeClosed(waitsForRoom: true)
+            var bytes = try writeClosed(waitsForSpace: true)
             layers.withLock { $0.closeActive() }
-            bytes += try writeClosed(waitsForRoom: true)
+            bytes += try writeClosed(waitsForSpace: true)
             try base.didCheckpoint(bytes: bytes)
         }
     }
@@ -136,7 +136,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
         return { [self] () throws(DatabaseError) in
             try checkpointing.withLock { (_) throws(DatabaseError) in
-                try base.didCheckpoint(bytes: try writeClosed(waitsForRoom: true, until: end))
+                try base.didCheckpoint(bytes: try writeClosed(waitsForSpace: true, until: end))
             }
         }
     }
@@ -144,7 +144,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     /// Flushes the layers that are closed now, oldest first, and returns their key and value bytes.
     /// After an error the rest stays readable. Layers closed meanwhile wait for the next
     /// checkpoint, so that this one ends. It stops early once `Layers.writtenCount` reaches `end`.
-    private func writeClosed(waitsForRoom: Bool, until end: Int = .max) throws(DatabaseError) -> Int
+    private func writeClosed(waitsForSpace: Bool, until end: Int = .max) throws(DatabaseError)
+        -> Int
     {
         let found: Result<Int, DatabaseError> = layers.withLock { layers in
             layers.failure.map { .failure($0) }
@@ -154,11 +155,11 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         for _ in 0..<(try found.get()) {
             let writes = layers.withLock { $0.closed.last!.writes.freeze() }
             do throws(DatabaseError) {
-                try base.write(writes, waitsForRoom: waitsForRoom)
+                try base.write(writes, waitsForSpace: waitsForSpace)
             } catch {
                 let isPassing = error.fault?.isPassing == true
                 layers.withLock { layers in
-                    layers.lacksRoom = isPassing
+                    layers.lacksSpace = isPassing
                     // A sync that failed once is never trusted again.
                     if !isPassing { layers.failure = error }
                 }
@@ -166,7 +167,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             }
             // Its memory is freed after the lock is released.
             let written = layers.withLock { layers in
-                layers.lacksRoom = false
+                layers.lacksSpace = false
                 layers.writtenCount += 1
                 defer { if layers.memoryBytes <= bounds.heldUpBytes { layers.stalls.end() } }
                 return exchange(&layers.recent, with: layers.recent.droppingOldest())
@@ -177,13 +178,13 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         return bytes
     }
 
-    private var lacksRoom: Bool { base.lacksRoom || layers.withLock { $0.lacksRoom } }
+    private var lacksSpace: Bool { base.lacksSpace || layers.withLock { $0.lacksSpace } }
 
     public final var isHeldUp: Bool {
         layers.withLock { layers in
             let isHeldUp = layers.memoryBytes > bounds.heldUpBytes
             // A full disk is no stall.
-            if isHeldUp, !layers.lacksRoom, !base.lacksRoom {
+            if isHeldUp, !layers.lacksSpace, !base.lacksSpace {
                 layers.stalls.begin(base.obstacle ?? .memtables)
             } else {
                 layers.stalls.end()
@@ -203,7 +204,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         if !permit.isRevoked { base.prepare(for: slice) }
         while !permit.isRevoked {
             // The lock's holder may wait for room indefinitely, and the slice would take what it waits for.
-            guard !lacksRoom else {
+            guard !lacksSpace else {
                 throw DatabaseError(
                     StorageFault.full,
                     "cannot ingest records: a storage checkpoint is waiting for disk space or other resources"
@@ -286,18 +287,18 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         if let value = cache?.value(of: key) { return body(value) }
         // A read inside of another keeps nothing: that one may be looking at the oldest record of the cache.
         let cache = isOuter ? cache : nil
-        func answer(_ value: UnsafeRawBufferPointer?) -> R {
+        func response(_ value: UnsafeRawBufferPointer?) -> R {
             if let value { cache?.keep(key, value) }
             return body(value)
         }
         if let finding = ahead?.take(hashed) {
             guard let value = finding.value else { return body(nil) }
-            return value.withUnsafeBytes(answer)
+            return value.withUnsafeBytes(response)
         }
         let began = Instant.monotonic
         return try base.get(key) { value in
             ahead?.didLookUp(taking: .monotonic - began)
-            return answer(value)
+            return response(value)
         }
     }
 
@@ -367,8 +368,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         try base.discard(from: from, to: to)
     }
 
-    public final func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
-        try base.scrub(pace)
+    public final func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+        try base.scrub(rateLimiter)
     }
 
     /// The memory of writes that the store lacks.
@@ -394,7 +395,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             statistics.liveBytes += UInt64(liveBytes)
             statistics.isStopped =
                 statistics.isStopped
-                || (bytes > bounds.heldUpBytes && !layers.lacksRoom && !base.lacksRoom)
+                || (bytes > bounds.heldUpBytes && !layers.lacksSpace && !base.lacksSpace)
             statistics.stallTimes = layers.stalls.times
         }
         return statistics

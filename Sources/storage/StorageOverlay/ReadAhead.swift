@@ -44,16 +44,16 @@ final class ReadAhead {
     private static func keys(
         of wanted: WantedKeys, unlessIn recent: RecentLayers, _ cache: RecordCache?
     ) -> [ReadRound.Key] {
-        let all = (0..<wanted.count).map { place in
-            wanted.withKey(at: place) { bytes in
+        let all = (0..<wanted.count).map { index in
+            wanted.withKey(at: index) { bytes in
                 let key = HashedKey(bytes)
                 recent.prefetch(key)
                 cache?.prefetch(bytes)
-                return (place: place, hash: key.hash)
+                return (place: index, hash: key.hash)
             }
         }
-        return all.filter { place, hash in
-            wanted.withKey(at: place) { bytes in
+        return all.filter { index, hash in
+            wanted.withKey(at: index) { bytes in
                 guard case .unknown = recent.find(HashedKey(bytes, hash: hash)) else {
                     return false
                 }

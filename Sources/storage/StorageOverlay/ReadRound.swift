@@ -23,9 +23,9 @@ final class ReadRound: Sendable {
     init(_ keys: [Key], of wanted: WantedKeys, after former: ReadRound?) {
         var byHash = [Int: SharedLookUp](minimumCapacity: keys.count)
         var heldBytes = 0
-        lookUps = keys.compactMap { place, hash in
+        lookUps = keys.compactMap { index, hash in
             guard byHash[hash] == nil else { return nil }
-            return wanted.withKey(at: place) { bytes in
+            return wanted.withKey(at: index) { bytes in
                 if let begun = former?.lookUp(of: HashedKey(bytes, hash: hash)),
                     let byteCount = begun.heldByteCount
                 {
@@ -72,8 +72,8 @@ final class ReadRound: Sendable {
 
     private func beginNext() -> SharedLookUp? {
         while hasMore {
-            let place = next.add(1, ordering: .relaxed).oldValue
-            if place < count, lookUps[place].begin() { return lookUps[place] }
+            let index = next.add(1, ordering: .relaxed).oldValue
+            if index < count, lookUps[index].begin() { return lookUps[index] }
         }
         return nil
     }

@@ -33,13 +33,13 @@ final class RecentLayers: @unchecked Sendable {
         for layer in closed { layer.writes.prefetch(key) }
     }
 
-    func find(_ key: HashedKey) -> RecentAnswer {
-        var answer = active.find(key)
+    func find(_ key: HashedKey) -> RecentResponse {
+        var response = active.find(key)
         for layer in closed {
-            guard case .unknown = answer else { break }
-            answer = layer.writes.find(key)
+            guard case .unknown = response else { break }
+            response = layer.writes.find(key)
         }
-        return answer
+        return response
     }
 
     /// Excludes `apply` and other calls of itself, as that of `RecentWrites` does.

@@ -5,7 +5,7 @@ import KVBase
 import StorageAPI
 
 /// The result of looking a key up in recent writes.
-enum RecentAnswer {
+enum RecentResponse {
     /// Valid as long as the writes are held.
     case value(UnsafeRawBufferPointer)
     /// Deleted here: what is older does not count.
@@ -121,14 +121,14 @@ public final class RecentWrites: @unchecked Sendable {
     }
 
     private func enter(_ record: RecentRecord, _ hash: Int) {
-        let place = place(of: record.key, hash)
-        if let former = slots[place].record {
+        let index = position(of: record.key, hash)
+        if let former = slots[index].record {
             liveBytes -= former.byteCount
         } else {
             keys += 1
         }
         liveBytes += record.byteCount
-        slots[place] = Slot(hash: hash, record: record)
+        slots[index] = Slot(hash: hash, record: record)
         if 3 * keys > 2 * slots.count { grow() }
         unsorted.append(record)
         if unsorted.count == SortedRun.recordsMax { sort() }
@@ -141,9 +141,9 @@ public final class RecentWrites: @unchecked Sendable {
         rangekeeper_prefetch(slots.baseAddress! + (key.hash & (slots.count - 1)))
     }
 
-    func find(_ hashed: HashedKey) -> RecentAnswer {
+    func find(_ hashed: HashedKey) -> RecentResponse {
         let key = hashed.bytes
-        if keys > 0, let record = slots[place(of: key, hashed.hash)].record {
+        if keys > 0, let record = slots[position(of: key, hashed.hash)].record {
             guard let value = record.value,
                 deleted.isEmpty
                     || deleted.part(around: key).map({ $0.order < record.order }) ?? true
@@ -176,14 +176,14 @@ public final class RecentWrites: @unchecked Sendable {
     }
 
     /// The key's slot, or the free one that it would get.
-    private func place(of key: UnsafeRawBufferPointer, _ hash: Int) -> Int {
+    private func position(of key: UnsafeRawBufferPointer, _ hash: Int) -> Int {
         let mask = slots.count - 1
-        var place = hash & mask
-        while let record = slots[place].record {
-            if slots[place].hash == hash, compareBytes(record.key, key) == 0 { break }
-            place = (place + 1) & mask
+        var index = hash & mask
+        while let record = slots[index].record {
+            if slots[index].hash == hash, compareBytes(record.key, key) == 0 { break }
+            index = (index + 1) & mask
         }
-        return place
+        return index
     }
 
     private func grow() {
@@ -191,9 +191,9 @@ public final class RecentWrites: @unchecked Sendable {
         slots = Self.makeSlots(2 * former.count)
         let mask = slots.count - 1
         for slot in former where slot.record != nil {
-            var place = slot.hash & mask
-            while slots[place].record != nil { place = (place + 1) & mask }
-            slots[place] = slot
+            var index = slot.hash & mask
+            while slots[index].record != nil { index = (index + 1) & mask }
+            slots[index] = slot
         }
         former.deallocate()
     }

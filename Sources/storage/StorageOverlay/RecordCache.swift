@@ -100,15 +100,15 @@ final class RecordCache {
     ) -> (place: Int, value: UnsafeMutableRawBufferPointer)? {
         guard head > tail, key.count <= Self.recordBytesMax else { return nil }
         let hash = stableHash(key)
-        for place in bucket(of: hash)
-        where slots[place].hash == hash && slots[place].position >= tail {
-            let record = ring.baseAddress! + slots[place].position % ring.count
+        for index in bucket(of: hash)
+        where slots[index].hash == hash && slots[index].position >= tail {
+            let record = ring.baseAddress! + slots[index].position % ring.count
             let (keyCount, valueCount) = record.loadUnaligned(as: (UInt16, UInt16).self)
             let own = UnsafeRawBufferPointer(start: record + Self.headBytes, count: Int(keyCount))
-            guard compareBytes(own, key) == 0, !isDeleted(key, keptAt: slots[place].position)
+            guard compareBytes(own, key) == 0, !isDeleted(key, keptAt: slots[index].position)
             else { continue }
             let value = record + Self.headBytes + key.count
-            return (place, UnsafeMutableRawBufferPointer(start: value, count: Int(valueCount)))
+            return (index, UnsafeMutableRawBufferPointer(start: value, count: Int(valueCount)))
         }
         return nil
     }
@@ -175,11 +175,11 @@ final class RecordCache {
     /// A written key stays cached. Otherwise one that is read and written, such as a page of a collection, would have to
     /// be looked up after each checkpoint.
     private func replace(_ key: UnsafeRawBufferPointer, by value: UnsafeRawBufferPointer?) {
-        guard let (place, former) = find(key) else { return }
+        guard let (index, former) = find(key) else { return }
         if let value, value.count == former.count {
             former.copyMemory(from: value)
         } else {
-            slots[place].position = 0
+            slots[index].position = 0
             if let value { keep(key, value) }
         }
     }

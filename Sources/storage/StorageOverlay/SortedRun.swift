@@ -81,8 +81,8 @@ private struct RecordSorter {
                 word = UInt64(bigEndian: key.loadUnaligned(fromByteOffset: depth, as: UInt64.self))
             } else {
                 word = 0
-                for place in 0..<left {
-                    word |= UInt64(key[depth + place]) << UInt64(56 - 8 * place)
+                for index in 0..<left {
+                    word |= UInt64(key[depth + index]) << UInt64(56 - 8 * index)
                 }
             }
         }
@@ -120,13 +120,13 @@ private struct RecordSorter {
         var entries = unsorted
         guard word < Self.wordsMax else {
             entries.sort(by: Entry.isWhollyBefore)
-            for (place, entry) in entries.enumerated()
-            where place == 0 || compareBytes(entries[place - 1].record.key, entry.record.key) != 0 {
+            for (index, entry) in entries.enumerated()
+            where index == 0 || compareBytes(entries[index - 1].record.key, entry.record.key) != 0 {
                 take(entry)
             }
             return
         }
-        for place in entries.indices { entries[place].read(at: 8 * word) }
+        for index in entries.indices { entries[index].read(at: 8 * word) }
         entries.sort { Entry.isBefore($0, $1) }
         var start = 0
         while start < entries.count {

@@ -17,7 +17,7 @@ extension ClusterSimulation {
         case .shard(let group, let shardCommand):
             enqueue(shardCommand, in: group, at: index, controllerTerm: term, id: command.id)
             return nil
-        case .tellShards(let group): outcome.shards = states[group]?.state.holdings ?? []
+        case .tellShards(let group): outcome.shards = states[group]?.state.inventories ?? []
         // Its voters are bound to a leader that only the controller does not hear.
         case .nominate(let group, _, _) where hasCutOffLeader(group): return outcome
         default: break
@@ -66,12 +66,12 @@ extension ClusterSimulation {
             return apply(
                 .createShard(OwnedShard(shard: shard, partitioning: partitioning)), in: shard.group)
         case .dropShard(let shard):
-            guard let replica = nodes[index].replica(of: shard.group), !replica.isLed else {
+            guard let replica = nodes[index].replica(of: shard.group), !replica.isRaftGroup else {
                 return apply(.dropShard(shard), in: shard.group)
             }
             shells[index].ranges[replica.id]?.remove(shard.id)
-        case .hold(let shard, _, let replica, let placement, let terms, let isFirst):
-            return hold(shard, replica, placement, terms, isFirst: isFirst, at: index)
+        case .hold(let shard, _, let replica, let placement, let policy, let isFirst):
+            return hold(shard, replica, placement, policy, isFirst: isFirst, at: index)
         case .refill(let shard, let replica, _, _): return refill(shard, replica, at: index)
         case .write(let operation): return write(operation, at: index)
         case .removeReplica(_, let replica, _): shells[index].ranges[replica] = nil

@@ -10,28 +10,29 @@ import ShardCore
 extension ClusterSimulation {
     /// A program that knows no more than level 1 opens only disks without a mark.
     func canOpenDisks(_ index: Int) -> Bool {
-        (shells[index].levels.onDisk.mark ?? .highest) <= shells[index].highest
+        (shells[index].formatVersions.onDisk.mark ?? .highest) <= shells[index].highest
     }
 
     /// Whether the hellos of the node and of a controller go together.
     func isAdmitted(_ index: Int) -> Bool {
-        !options.raisesLevels || store.durable.rise.admitted <= shells[index].highest
+        !options.raisesLevels || store.durable.formatUpgrade.admitted <= shells[index].highest
     }
 
     func checkFormatVersions() {
         guard let controller else { return }
         let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
+            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
+            isUp: true,
             // Its copy of the metadata is marked by what it finds there.
-            marked: controller.rise.closing?.number ?? 0)
-        tellClock()
+            marked: controller.formatUpgrade.closing?.number ?? 0)
+        sendClock()
         send(.daemons([own]))
         schedule(.milliseconds(500), .checkFormatVersions(life: life))
     }
 
     /// `isGreeting`: on a new connection, in front of everything else.
-    func tellLevels(_ index: Int, isGreeting: Bool = false) {
-        guard options.raisesLevels, let controller, controller.isActing,
+    func sendFormatVersions(_ index: Int, isGreeting: Bool = false) {
+        guard options.raisesLevels, let controller, controller.isActive,
             shells[index].connection != nil, shells[index].highest > .first
         else { return }
         let delay = isGreeting ? 100 : 100 + random.below(200_000)
@@ -40,12 +41,14 @@ extension ClusterSimulation {
         schedule(
             at - now,
             .heard(
-                index, incarnation: nodes[index].incarnation, controller.level,
-                closing: controller.rise.closing?.number ?? 0, controller.term))
+                index, incarnation: nodes[index].incarnation, controller.formatVersion,
+                closing: controller.formatUpgrade.closing?.number ?? 0, controller.term))
     }
 
     func markDisks(_ index: Int) {
-        guard nodes[index].id != .none, let wanted = shells[index].levels.write() else { return }
+        guard nodes[index].id != .none, let wanted = shells[index].formatVersions.write() else {
+            return
+        }
         schedule(
             .milliseconds(1 + random.below(300)),
             .marked(index, incarnation: nodes[index].incarnation, wanted))
@@ -53,9 +56,9 @@ extension ClusterSimulation {
 
     /// Whoever writes forms of a level may send them to every node.
     func checkLevels() {
-        let written = shells.map(\.levels.onDisk.inForce).max() ?? .first
+        let written = shells.map(\.formatVersions.onDisk.finalized).max() ?? .first
         for (node, shell) in zip(nodes, shells) where node.id != .none && written > .first {
-            if (shell.levels.onDisk.mark ?? .first) < written {
+            if (shell.formatVersions.onDisk.mark ?? .first) < written {
                 violations.append("\(node.name) may get forms of \(written) without a mark")
             }
             if node.isRunning, shell.highest < written {

@@ -25,9 +25,10 @@ extension ClusterSimulation {
         connectionsIssued += 1
         let connection = ConnectionID(connectionsIssued)
         shells[index].connection = connection
-        tellLevels(index, isGreeting: true)
-        var registration = nodes[index].registration(level: shells[index].levels.onDisk.inForce)
-        registration.levels.highest = shells[index].highest.rawValue
+        sendFormatVersions(index, isGreeting: true)
+        var registration = nodes[index].registration(
+            formatVersion: shells[index].formatVersions.onDisk.finalized)
+        registration.formatVersions.highest = shells[index].highest.rawValue
         schedule(
             .microseconds(300), .toController(.register(connection, registration), life: life))
     }
@@ -40,7 +41,7 @@ extension ClusterSimulation {
                 violations.append("\(nodes[index].name) got a second identity")
             }
             if nodes[index].id == .none {
-                shells[index].levels.written(shells[index].levels.wanted)
+                shells[index].formatVersions.written(shells[index].formatVersions.wanted)
             }
             fleet.admit(index, as: admission.node, cluster: admission.cluster)
             shells[index].isAdmitted = true
@@ -56,7 +57,7 @@ extension ClusterSimulation {
             schedule(.milliseconds(100), connect(index))
         case .send(_, let batch):
             guard fleet.accept(batch, on: index) else { return }
-            if let duties = batch.duties { shells[index].duties = duties }
+            if let assignments = batch.assignments { shells[index].assignments = assignments }
             let outcomes = batch.commands.compactMap { execute($0, at: index) }
             guard !outcomes.isEmpty, let connection = shells[index].connection else { return }
             if !random.chance(lostPerMille, in: 1_000) {

@@ -35,7 +35,7 @@ extension ClusterSimulation {
         addProgress(to: &heartbeat.copies, of: led)
         if isSilentAboutMoves { (heartbeat.copies, heartbeat.digests) = ([], []) }
         heartbeat.copies += refills(of: shells[index])
-        heartbeat.marked = shells[index].levels.marked
+        heartbeat.marked = shells[index].formatVersions.marked
         if !options.tellsSilence { heartbeat.silentFollowers = nil }
         if options.backsUpData { heartbeat.backup = backup(of: index) }
         schedule(.microseconds(200), .toController(.heartbeat(connection, heartbeat), life: life))
@@ -45,11 +45,12 @@ extension ClusterSimulation {
     private func backup(of index: Int) -> BackupReport {
         let faults = faults[index]
         return BackupReport(
-            duties: (shells[index].duties ?? []).map { duty in
-                let own = nodes[index].replica(of: duty.group)?.log
-                return DutyReport(
-                    group: duty.group, number: duty.number,
-                    stored: faults.backupFailsSince == nil ? own?.lastIndex ?? .none : duty.stored,
+            assignments: (shells[index].assignments ?? []).map { assignment in
+                let own = nodes[index].replica(of: assignment.group)?.log
+                return UploadReport(
+                    group: assignment.group, number: assignment.number,
+                    stored: faults.backupFailsSince == nil
+                        ? own?.lastIndex ?? .none : assignment.stored,
                     storedTerm: own?.lastTerm ?? .none,
                     lag: faults.backupFailsSince.map { now - $0 } ?? .zero,
                     gap: faults.hasBackupGap ? LogIndex(1) : .none,

@@ -15,7 +15,7 @@ struct SimulatedSecurity {
     /// Of everybody who asks again until there is an answer.
     var requests: [RequestID: CertificateRequest] = [:]
     /// The last answer to each operator's request, and to each key that asked.
-    var answers: [RequestID: Result<CertificateGrant?, DatabaseError>] = [:]
+    var responses: [RequestID: Result<CertificateGrant?, DatabaseError>] = [:]
     var refusals: [Bytes: DatabaseError] = [:]
     private var issued: UInt64 = 1_000
 
@@ -45,7 +45,7 @@ extension ClusterSimulation {
     func hear(
         _ result: Result<CertificateGrant?, DatabaseError>, to request: RequestID
     ) {
-        security.answers[request] = result
+        security.responses[request] = result
         guard let asked = security.requests.removeValue(forKey: request) else { return }
         switch result {
         case .success(let grant):
@@ -81,7 +81,7 @@ extension ClusterSimulation {
                 let isCertified = security.certificates[identity] != nil
                 return SecurityMember(
                     identity: identity, isUp: node.isRunning, taken: security.told.number,
-                    takesTLS: isCertified, hasSeal: false,
+                    takesTLS: isCertified, hasRootSecret: false,
                     isPlain: !isCertified || !security.told.dialsSecurely)
             }
             send(.securityMembers(members))

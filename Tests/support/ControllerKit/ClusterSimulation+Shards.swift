@@ -32,7 +32,7 @@ extension ClusterSimulation {
     ) {
         let incarnation = nodes[index].incarnation
         guard nodes[index].leads.contains(group), fleet.hasMajority(group) else {
-            return answer(
+            return respond(
                 CommandOutcome(
                     id: id, controllerTerm: controllerTerm,
                     error: DatabaseError(.notLeader, "not leader")), from: index)
@@ -54,7 +54,7 @@ extension ClusterSimulation {
         }
     }
 
-    func answer(_ outcome: CommandOutcome, from index: Int) {
+    func respond(_ outcome: CommandOutcome, from index: Int) {
         guard let connection = shells[index].connection, !random.chance(lostPerMille, in: 1_000)
         else { return }
         schedule(.microseconds(300), .toController(.outcomes(connection, [outcome]), life: life))
@@ -253,7 +253,7 @@ extension ClusterSimulation {
     /// Holds once everything runs and no operation is under way.
     var shardDifferences: [String] {
         var found: [String] = []
-        let led = Set(store.durable.groups.filter(\.group.isLed).map(\.group.id))
+        let led = Set(store.durable.groups.filter(\.group.isRaftGroup).map(\.group.id))
         let stored = store.durable.shards.filter { led.contains($0.group) }
         for shard in stored {
             let owned = states[shard.group]?.state.shards[shard.id]

@@ -122,9 +122,9 @@ final class ClusterSimulation {
     var learnerBeats: [ReplicaID: Int] = [:]
     /// Records of the table of names, whichever group has them.
     var names: [String: NewValue] = [:]
-    var operationAnswers: [RequestID: Result<OperationID, DatabaseError>] = [:]
+    var operationResponses: [RequestID: Result<OperationID, DatabaseError>] = [:]
     var follower = ClusterMap()
-    var answers: [RequestID: [DatabaseError?]] = [:]
+    var responses: [RequestID: [DatabaseError?]] = [:]
     /// For the clocks of routers.
     var numbers: [NodeID] = []
     var security = SimulatedSecurity()
@@ -208,8 +208,8 @@ final class ClusterSimulation {
     func crash(node index: Int) {
         guard nodes[index].isRunning else { return }
         fleet.stop(index)
-        shells[index].duties = nil
-        shells[index].levels = NodeFormatUpgrade(shells[index].levels.onDisk)
+        shells[index].assignments = nil
+        shells[index].formatVersions = NodeFormatUpgrade(shells[index].formatVersions.onDisk)
         disconnect(index)
     }
 
@@ -231,7 +231,7 @@ final class ClusterSimulation {
         nodes[index].cluster = 0
         install(DiskImage(), at: index)
         nodes[index].seenControllerTerm = .none
-        shells[index].levels = NodeFormatUpgrade(DiskFormatVersions())
+        shells[index].formatVersions = NodeFormatUpgrade(DiskFormatVersions())
     }
 
     func diskImage(node index: Int) -> DiskImage {
@@ -316,7 +316,7 @@ final class ClusterSimulation {
             guard let id, nodes[index].isRunning, nodes[index].incarnation == incarnation else {
                 return
             }
-            answer(
+            respond(
                 CommandOutcome(
                     id: id, controllerTerm: term, error: error.error, floor: error.floor),
                 from: index)
@@ -331,13 +331,13 @@ final class ClusterSimulation {
             }
             beat(index)
         case .checkFormatVersions(let life): if life == self.life { checkFormatVersions() }
-        case .heard(let index, let incarnation, let level, let closing, let term):
+        case .heard(let index, let incarnation, let formatVersion, let closing, let term):
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation else { return }
-            shells[index].levels.hear(level, closing: closing, term: term)
+            shells[index].formatVersions.hear(formatVersion, closing: closing, term: term)
             markDisks(index)
-        case .marked(let index, let incarnation, let levels):
+        case .marked(let index, let incarnation, let formatVersions):
             guard nodes[index].incarnation == incarnation, nodes[index].isRunning else { return }
-            shells[index].levels.written(levels)
+            shells[index].formatVersions.written(formatVersions)
             checkLevels()
             beat(index)
             markDisks(index)
@@ -360,12 +360,12 @@ final class ClusterSimulation {
             return
         }
         send(.start)
-        tellClock()
+        sendClock()
         schedule(.milliseconds(1), .tick(life: life))
         if options.raisesLevels { schedule(.milliseconds(1), .checkFormatVersions(life: life)) }
     }
 
-    func tellClock() { send(.clock(clockOrigin + now.nanoseconds / 1_000_000)) }
+    func sendClock() { send(.clock(clockOrigin + now.nanoseconds / 1_000_000)) }
 
     private func stopController() {
         controller = nil
@@ -408,25 +408,25 @@ final class ClusterSimulation {
         case .store(let transaction, let ticket):
             storeQueue.append((transaction, ticket))
             schedule(.microseconds(100 + random.below(3_000)), .storeDone(life: life))
-        case .acting:
+        case .active:
             catchUp()
             hearSecurity()
-            for index in nodes.indices { tellLevels(index, isGreeting: true) }
+            for index in nodes.indices { sendFormatVersions(index, isGreeting: true) }
         case .standBy, .resign: violations.append("unexpected \(effect)")
         case .publish(let update):
             if !follower.apply(update) { violations.append("follower refused \(update.to)") }
             checkShards()
-        case .answer(let request, let error): answers[request, default: []].append(error)
+        case .response(let request, let error): responses[request, default: []].append(error)
         case .number(_, let number): numbers.append(number)
-        case .operationAnswer(let request, let result): operationAnswers[request] = result
+        case .operationResponse(let request, let result): operationResponses[request] = result
         case .backUp(let id): schedule(.milliseconds(200), .backedUp(id, life: life))
         case .storeCatalogue(let id): schedule(.milliseconds(200), .backedUp(id, life: life))
         case .verifyBackup(let id), .verifyData(let id):
             schedule(.milliseconds(200), .verified(id, life: life))
         case .verifyNoMore(let id): verificationsStopped.append(id)
-        case .levels: for index in nodes.indices { tellLevels(index) }
+        case .formatVersions: for index in nodes.indices { sendFormatVersions(index) }
         case .security(let state): hear(state)
-        case .securityAnswer(let request, let result): hear(result, to: request)
+        case .securityResponse(let request, let result): hear(result, to: request)
         case .heat: break
         case .decided(let text): trace(text)
         case .admit(let connection, _), .reject(let connection, _), .send(let connection, _):

@@ -46,9 +46,11 @@ final class FillingCluster {
 
     /// The indices of the nodes that hold group 1.
     var members: Set<Int> {
-        let places = simulation.store.durable.groups[0].group.placements
+        let placements = simulation.store.durable.groups[0].group.placements
         return Set(
-            places.compactMap { place in simulation.nodes.firstIndex { $0.id == place.node } })
+            placements.compactMap { placement in
+                simulation.nodes.firstIndex { $0.id == placement.node }
+            })
     }
 
     var operations: [String] {

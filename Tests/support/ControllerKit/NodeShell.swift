@@ -12,12 +12,12 @@ struct NodeShell {
     /// The stored shards of quorum tables, by replica. For look-up only.
     var ranges: [ReplicaID: SortedRecords<ShardID, SimulatedRange>] = [:]
     /// What it was told to upload to the data backup.
-    var duties: [BackupDuty]?
+    var assignments: [UploadAssignment]?
     /// The latest request for each shard, which cancels earlier ones.
     var digestsAsked: [ShardID: LogIndex] = [:]
     /// The highest format version that its program supports.
     var highest = FormatVersion.highest
-    var levels = NodeFormatUpgrade(DiskFormatVersions())
+    var formatVersions = NodeFormatUpgrade(DiskFormatVersions())
     /// Keeps announcements of format versions in order.
     var hearsAfter = Instant.origin
 }

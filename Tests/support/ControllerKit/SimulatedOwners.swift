@@ -12,7 +12,7 @@ struct SimulatedRange {
     var shard: Shard
     var placement: QuorumPlacement
     var state: QuorumReplica
-    var terms: QuorumPolicy
+    var policy: QuorumPolicy
     /// Heartbeats since it could begin to fill the newcomer.
     var beats = 0
     var filled = Epoch.none
@@ -25,7 +25,7 @@ extension ClusterSimulation {
     private static let fillingBeats = 3
 
     func hold(
-        _ shard: Shard, _ replica: ReplicaID, _ placement: QuorumPlacement, _ terms: QuorumPolicy,
+        _ shard: Shard, _ replica: ReplicaID, _ placement: QuorumPlacement, _ policy: QuorumPolicy,
         isFirst: Bool, at index: Int
     ) -> DatabaseError? {
         guard nodes[index].holds(replica) else {
@@ -36,7 +36,7 @@ extension ClusterSimulation {
             ?? SimulatedRange(
                 shard: shard, placement: placement,
                 state: QuorumReplica(id: replica, epoch: placement.epoch, isFirst: isFirst),
-                terms: terms)
+                policy: policy)
         guard placement.epoch >= range.state.epoch else { return nil }
         if placement.epoch > range.state.epoch { range.beats = 0 }
         range.state.adopt(placement.epoch)
@@ -79,15 +79,15 @@ extension ClusterSimulation {
         guard var ranges = shells[index].ranges[replica] else { return [] }
         for var range in ranges.elements {
             let placement = range.placement
-            guard let newcomer = placement.newcomer,
+            guard let joiningOwner = placement.joiningOwner,
                 placement.readers.first(where: isRunning) == replica, !holdsFilling
             else { continue }
-            let ready = (placement.readers + [newcomer]).filter { member in
+            let ready = (placement.readers + [joiningOwner]).filter { member in
                 isRunning(member)
                     && self.range(range.shard.id, of: member)?.state.epoch == placement.epoch
             }
-            guard ready.contains(newcomer),
-                ready.count > range.terms.among(placement.readers.count).reads
+            guard ready.contains(joiningOwner),
+                ready.count > range.policy.among(placement.readers.count).reads
             else { continue }
             range.beats += 1
             if range.beats >= Self.fillingBeats { range.filled = placement.epoch }
@@ -127,17 +127,17 @@ extension ClusterSimulation {
                 violations.append(
                     "shard \(shard) went from \(last.epoch) to \(next.placement.epoch)")
             }
-            if last.newcomer != nil, next.placement == last.switched(),
+            if last.joiningOwner != nil, next.placement == last.switched(),
                 !ranges.contains(where: { $0.filled == last.epoch })
             {
                 violations.append("reads of shard \(shard) ask a replica that was not filled")
             }
-            if !last.isSettled, last.newcomer == nil, next.placement == last.finished(),
-                let terms = ranges.first?.terms,
+            if !last.isSettled, last.joiningOwner == nil, next.placement == last.finished(),
+                let policy = ranges.first?.policy,
                 !last.mayFinish(
                     stored: last.owners.filter {
                         range(shard, of: $0)?.state.epoch == last.epoch
-                    }, terms)
+                    }, policy)
             {
                 violations.append("reads of shard \(shard) may still ask the former owners")
             }
@@ -149,7 +149,7 @@ extension ClusterSimulation {
         let dropped = Set(
             store.durable.tables.filter { $0.state == .dropping }.map(\.id))
         for owners in store.durable.owners
-        where (owners.placement.owners + owners.placement.substitutes).contains(replica) {
+        where (owners.placement.owners + owners.placement.hintReplicas).contains(replica) {
             let table = store.durable.shards.first { $0.id == owners.shard }?.table
             guard let table, !dropped.contains(table) else { continue }
             violations.append("replica \(replica) was removed, which has shard \(owners.shard)")
@@ -171,14 +171,14 @@ extension ClusterSimulation {
             if record?.group.placements.map(\.replica).sorted() != placement.owners.sorted() {
                 found.append("group \(group ?? .none) has other owners than shard \(owners.shard)")
             }
-            for replica in placement.owners + placement.substitutes
+            for replica in placement.owners + placement.hintReplicas
             where range(owners.shard, of: replica)?.placement != placement {
                 found.append("replica \(replica) has not stored shard \(owners.shard) as it is")
             }
         }
         let held = shells.flatMap { $0.ranges.values.flatMap(\.elements) }
         let named = state.owners.reduce(0) {
-            $0 + $1.placement.owners.count + $1.placement.substitutes.count
+            $0 + $1.placement.owners.count + $1.placement.hintReplicas.count
         }
         if held.count != named { found.append("\(held.count) shards on disks, \(named) named") }
         return found

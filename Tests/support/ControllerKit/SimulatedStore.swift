@@ -65,7 +65,7 @@ struct SimulatedStore {
 
     /// The lease of a crashed controller ends.
     mutating func endLease() {
-        metadata.records[StoreKey.acting] = nil
+        metadata.records[StoreKey.activeController] = nil
         durable = Self.decode(snapshot)
     }
 

@@ -81,8 +81,8 @@ final class Testbed {
     /// The group as its replicas know it; nil while it has no leader.
     func group(_ id: GroupID) -> Layout.Group? {
         guard let group = fleet.model.groups[id],
-            let place = group.voters.first(where: { $0.replica == group.leader }),
-            let leader = nodeNumbers[place.node]
+            let placement = group.voters.first(where: { $0.replica == group.leader }),
+            let leader = nodeNumbers[placement.node]
         else { return nil }
         return Layout.Group(
             requests: traffic.requests(of: id), leader: leader,

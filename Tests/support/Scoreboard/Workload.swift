@@ -70,7 +70,7 @@ struct Workload {
         case .zipf: return [table.serving(.points(rate), .zipf(quarters: 4, limit: records, &draw))]
         case .plain, .plainSplit:
             let keys = TableModel(
-                name: Table.ofNames, records: records, isDivisible: scenario == .plainSplit)
+                name: Table.keyspace, records: records, isDivisible: scenario == .plainSplit)
             return [keys.serving(.points(rate))]
         case .syntheticTrace:
             // As on a block device: mostly writes, to popular blocks and to extents that change.

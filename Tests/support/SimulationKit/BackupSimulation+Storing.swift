@@ -15,17 +15,17 @@ extension BackupSimulation {
     /// Stores what the replica on duty has applied since. The object may get lost on the way, or the answer.
     mutating func store(_ group: Int, isSure: Bool = false) {
         let source = cluster.groups[group]
-        var duty = duties[group]
+        var assignment = assignments[group]
         // Another replica may still have what this one lacks.
-        if source.taps[duty.replica].start > duty.stored,
-            source.taps[1 - duty.replica].start <= duty.stored
+        if source.taps[assignment.replica].start > assignment.stored,
+            source.taps[1 - assignment.replica].start <= assignment.stored
         {
-            duty.replica = 1 - duty.replica
+            assignment.replica = 1 - assignment.replica
         }
-        let tap = source.taps[duty.replica]
-        let from = max(duty.stored, tap.start)
+        let tap = source.taps[assignment.replica]
+        let from = max(assignment.stored, tap.start)
         guard tap.end > from else { return }
-        if from > duty.stored { report.gaps += 1 }
+        if from > assignment.stored { report.gaps += 1 }
         let entries = tap.entries[(from - tap.start)...]
         let joint = canary == .trustedJoints ? min(from, lastStored(of: source.id)) : from
         var run = GroupRun(
@@ -37,7 +37,7 @@ extension BackupSimulation {
             run.terms.append(source.position(at: index))
         }
         if canary == .groupFloors {
-            run.mark = duty.replica == 0 ? source.state.floor : source.follower.state.floor
+            run.mark = assignment.replica == 0 ? source.state.floor : source.follower.state.floor
         }
         if canary == .clockMarks {
             run.mark = max(run.mark, Sequencer(endOf: cluster.clock(group)))
@@ -46,9 +46,9 @@ extension BackupSimulation {
         if from < lastStored(of: source.id) { report.overlaps += 1 }
         add([run], entries.flatMap(\.changes))
         if !isSure, random.chance(1, in: 12) { return }
-        if random.chance(3, in: 4) { duty.heard = duty.stored }
-        duty.stored = tap.end
-        duties[group] = duty
+        if random.chance(3, in: 4) { assignment.heard = assignment.stored }
+        assignment.stored = tap.end
+        assignments[group] = assignment
     }
 
     /// The last entry of the group that anything stored tells of.
@@ -68,16 +68,16 @@ extension BackupSimulation {
 
     /// The next one begins where it has heard that the other one is.
     mutating func changeDuty(_ group: Int) {
-        duties[group].replica = 1 - duties[group].replica
-        duties[group].stored = duties[group].heard
+        assignments[group].replica = 1 - assignments[group].replica
+        assignments[group].stored = assignments[group].heard
     }
 
     /// Both replicas start anew from their engines: what was not stored is known by its end only, if at all.
     mutating func losePower(_ group: Int) {
-        var duty = duties[group]
+        var assignment = assignments[group]
         let replica =
-            duty.replica == 0 ? cluster.groups[group].leader : cluster.groups[group].follower
-        let run = span(group, replica, from: duty.stored)
+            assignment.replica == 0 ? cluster.groups[group].leader : cluster.groups[group].follower
+        let run = span(group, replica, from: assignment.stored)
         cluster.groups[group].taps = [
             MigrationTap(start: cluster.groups[group].leader.applied),
             MigrationTap(start: cluster.groups[group].follower.applied),
@@ -85,8 +85,8 @@ extension BackupSimulation {
         guard let (run, changes) = run else { return }
         report.spans += 1
         add([run], changes)
-        duty.stored = replica.applied
-        duties[group] = duty
+        assignment.stored = replica.applied
+        assignments[group] = assignment
     }
 
     private func span(
@@ -136,11 +136,11 @@ extension BackupSimulation {
     /// log is known errs now.
     mutating func storeBelowFloor(_ group: Int) {
         let source = cluster.groups[group]
-        guard source.taps[0].end > duties[group].stored, let next = source.nextMark,
+        guard source.taps[0].end > assignments[group].stored, let next = source.nextMark,
             next < source.state.floor
         else { return }
         report.floorsAhead += 1
-        duties[group].replica = 0
+        assignments[group].replica = 0
         store(group, isSure: true)
         takePage(group, of: 0)
     }
@@ -148,11 +148,11 @@ extension BackupSimulation {
     /// Copies the records of some keys of each shard, from either replica.
     mutating func takePage(_ group: Int) { takePage(group, of: Int(random.below(2))) }
 
-    private mutating func takePage(_ group: Int, of place: Int) {
+    private mutating func takePage(_ group: Int, of index: Int) {
         let source = cluster.groups[group]
-        let replica = place == 0 ? source.leader : source.follower
+        let replica = index == 0 ? source.leader : source.follower
         // Until an entry was applied nobody knows the mark.
-        guard var mark = source.taps[place].entries.last?.mark else { return }
+        guard var mark = source.taps[index].entries.last?.mark else { return }
         if canary == .groupFloors { mark = replica.state.floor }
         for held in replica.state.shards.elements {
             guard held.phase == .owned || canary == .importingPages && held.isImporting else {

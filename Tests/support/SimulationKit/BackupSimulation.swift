@@ -79,7 +79,7 @@ public struct BackupSimulation {
     var archive = Archive()
     /// By name of the object.
     var objects: [String: [RecordChange]] = [:]
-    var duties = [Duty](repeating: Duty(), count: MigrationSimulation.groupCount)
+    var assignments = [Duty](repeating: Duty(), count: MigrationSimulation.groupCount)
     /// Every version of each key.
     private var history: [Bytes: [RecordChange]] = [:]
     /// Nothing is ever missing, so every moment must be had.
@@ -161,7 +161,7 @@ public struct BackupSimulation {
         for group in cluster.groups.indices {
             cluster.groups[group].propose([], wallClock: cluster.clock(group))
             try cluster.catchUp(group)
-            duties[group].replica = 0
+            assignments[group].replica = 0
             store(group, isSure: true)
             takePage(group)
         }
@@ -188,30 +188,30 @@ public struct BackupSimulation {
     /// The key's record as of the moment that the plan gives it.
     private func truth(_ key: Bytes, _ plan: RestorePlan) -> RecordChange? {
         guard let piece = plan.pieces.first(where: { $0.range.contains(key) }) else { return nil }
-        let version = history[key]?.last { $0.sequencer <= piece.moment }
+        let version = history[key]?.last { $0.sequencer <= piece.recoveryPoint }
         return version?.record == nil ? nil : version
     }
 
     /// The state is the one that was, or it is refused, which a whole backup does only for what is not stored yet.
-    private mutating func check(at moment: Sequencer) throws(Violation) {
+    private mutating func check(at recoveryPoint: Sequencer) throws(Violation) {
         let coverage = Coverage(archive)
         let plan: RestorePlan
         do throws(CoverageGap) {
-            plan = try coverage.plan(Self.table, at: moment)
+            plan = try coverage.plan(Self.table, at: recoveryPoint)
         } catch {
             report.refusals += 1
             switch error.reason {
             case .ends, .handover: break
             default:
-                guard !isWhole || moment < horizon else {
-                    throw Violation(description: "\(moment) cannot be had: \(error)")
+                guard !isWhole || recoveryPoint < horizon else {
+                    throw Violation(description: "\(recoveryPoint) cannot be had: \(error)")
                 }
             }
             // What is said to be the nearest has to be there.
-            let nearest = coverage.nearest(to: moment, Self.table)
+            let nearest = coverage.nearest(to: recoveryPoint, Self.table)
             for near in [nearest.before, nearest.after].compactMap({ $0 }) {
                 guard let plan = try? coverage.plan(Self.table, at: near) else {
-                    throw Violation(description: "\(near) is no moment near \(moment)")
+                    throw Violation(description: "\(near) is no moment near \(recoveryPoint)")
                 }
                 try compare(plan)
             }
@@ -237,14 +237,14 @@ public struct BackupSimulation {
     }
 
     /// With any one object gone the same state comes out, or none.
-    private mutating func checkWithoutOne(at moment: Sequencer) throws(Violation) {
-        guard let plan = try? Coverage(archive).plan(Self.table, at: moment) else { return }
+    private mutating func checkWithoutOne(at recoveryPoint: Sequencer) throws(Violation) {
+        guard let plan = try? Coverage(archive).plan(Self.table, at: recoveryPoint) else { return }
         let read = plan.pieces.compactMap(\.page?.name) + plan.changes.map(\.name)
         guard !read.isEmpty else { return }
         var damaged = archive
         damaged.unusable.insert(read[Int(random.below(UInt64(read.count)))])
         report.losses += 1
-        guard let other = try? Coverage(damaged).plan(Self.table, at: moment) else { return }
+        guard let other = try? Coverage(damaged).plan(Self.table, at: recoveryPoint) else { return }
         report.detours += 1
         try compare(other)
     }
@@ -257,7 +257,8 @@ public struct BackupSimulation {
             found.first { $0.key == key } != expected.first { $0.key == key }
         }
         throw Violation(
-            description: "the state at \(plan.moments) differs, first in key \(wrong ?? []): "
+            description:
+                "the state at \(plan.recoveryPoints) differs, first in key \(wrong ?? []): "
                 + "restored \(found.first { $0.key == wrong }.map { "\($0)" } ?? "nothing"), written "
                 + "\(expected.first { $0.key == wrong }.map { "\($0)" } ?? "nothing")")
     }
@@ -266,7 +267,7 @@ public struct BackupSimulation {
     private func restored(_ plan: RestorePlan) -> [RecordChange] {
         var plan = plan
         if canary == .changesBelowPages {
-            for place in plan.pieces.indices { plan.pieces[place].floor = .zero }
+            for index in plan.pieces.indices { plan.pieces[index].floor = .zero }
         }
         var found: [RecordChange] = []
         var start: Bytes?

@@ -54,15 +54,15 @@ struct Checkers {
     }
 
     mutating func committed(_ entry: LogEntry, at replica: ReplicaID) throws(Violation) {
-        let place = Int(entry.index.rawValue) - 1
+        let index = Int(entry.index.rawValue) - 1
         let hash = Self.hash(entry)
-        if place < chosen.count {
-            guard chosen[place].hash == hash else {
+        if index < chosen.count {
+            guard chosen[index].hash == hash else {
                 throw Violation(
                     description: "state machine safety: replica \(replica) applies another entry"
-                        + " at \(entry.index): term \(entry.term), not \(chosen[place].term)")
+                        + " at \(entry.index): term \(entry.term), not \(chosen[index].term)")
             }
-        } else if place == chosen.count {
+        } else if index == chosen.count {
             chosen.append((entry.term, hash))
         } else {
             throw Violation(description: "replica \(replica) skipped to entry \(entry.index)")
@@ -73,10 +73,10 @@ struct Checkers {
     mutating func applied(
         _ index: LogIndex, digest: UInt64, at replica: ReplicaID
     ) throws(Violation) {
-        let place = Int(index.rawValue) - 1
-        if place == digests.count {
+        let position = Int(index.rawValue) - 1
+        if position == digests.count {
             digests.append(digest)
-        } else if place > digests.count || digests[place] != digest {
+        } else if position > digests.count || digests[position] != digest {
             throw Violation(description: "state of replica \(replica) differs at \(index)")
         }
     }
@@ -113,8 +113,8 @@ struct Checkers {
                     description: "leader completeness: \(replica), leader of \(term), lacks"
                         + " \(known.commit), committed in term \(known.term)")
             }
-            let place = Int(known.commit.rawValue) - 1
-            if place < chosen.count, chosen[place].term != held {
+            let index = Int(known.commit.rawValue) - 1
+            if index < chosen.count, chosen[index].term != held {
                 throw Violation(
                     description: "leader completeness: \(replica), leader of \(term), holds"
                         + " another entry \(known.commit)")
@@ -123,8 +123,8 @@ struct Checkers {
     }
 
     mutating func leaderCommitted(_ commit: LogIndex, in term: Term) {
-        if let place = commitByTerm.lastIndex(where: { $0.term == term }) {
-            commitByTerm[place].commit = max(commitByTerm[place].commit, commit)
+        if let index = commitByTerm.lastIndex(where: { $0.term == term }) {
+            commitByTerm[index].commit = max(commitByTerm[index].commit, commit)
         } else {
             commitByTerm.append((term, commit))
             if commitByTerm.count > 64 { commitByTerm.removeFirst() }
@@ -141,8 +141,8 @@ struct Checkers {
             func enough(_ list: [Member]) -> Bool {
                 var count = 0
                 for member in list {
-                    let place = everyone.firstIndex(of: member)!
-                    if bits >> place & 1 == 1 { count += 1 }
+                    let index = everyone.firstIndex(of: member)!
+                    if bits >> index & 1 == 1 { count += 1 }
                 }
                 return count > list.count / 2
             }

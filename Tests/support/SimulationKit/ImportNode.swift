@@ -140,7 +140,7 @@ final class ImportNode: CustomStringConvertible {
             role: leads
                 ? .leader(member.node, core.membership, isPaused: false, mayPropose: true)
                 : .follower(awaits: gate.blocked?.range, term: core.term),
-            cursor: owned.cursor, applied: core.applied, hasRoom: true,
+            cursor: owned.cursor, applied: core.applied, hasSpace: true,
             sliceBytes: 1 + Int(world.random.below(18)), now: world.now)
         for action in running?.poll(context) ?? [] { try perform(action) }
     }
@@ -148,7 +148,7 @@ final class ImportNode: CustomStringConvertible {
     private func perform(_ action: ShardImport<MigrationBlock>.Action) throws {
         switch action {
         case .pull(let query):
-            let (blocks, summary) = world.answer(query, for: self)
+            let (blocks, summary) = world.response(query, for: self)
             unlessCancelled { [self] in
                 if let summary {
                     running?.didPull(blocks, summary)

@@ -66,7 +66,8 @@ public final class ImportSimulation {
     private var isFaulty: Bool { step < Self.faultySteps }
 
     var activation: ShardCommand {
-        let records = ArchivedRecords(cluster: 1, table: Self.shard.table, moment: Self.floor)
+        let records = ArchivedRecords(
+            cluster: 1, table: Self.shard.table, recoveryPoint: Self.floor)
         return source == .archive
             ? .restore(Self.shard, .range, from: records)
             : .activate(Self.shard, .range, from: GroupID(2), floor: Self.floor)
@@ -120,7 +121,7 @@ public final class ImportSimulation {
     }
 
     /// No summary: no source has answered.
-    func answer(_ query: SliceQuery, for asker: ImportNode) -> ([MigrationBlock], SliceSummary?) {
+    func response(_ query: SliceQuery, for asker: ImportNode) -> ([MigrationBlock], SliceSummary?) {
         var range = KeyRange(start: query.from, end: query.to.key)
         var keys = Self.keys.filter { range.contains($0) }
         if source == .archive ? asker.core.role != .leader : random.chance(1, in: 2) {

@@ -27,7 +27,7 @@ public struct LargeRange {
 
     private let count: Int
     private var copies: [Copy]
-    private var keeper: AntiEntropyWorker
+    private var worker: AntiEntropyWorker
     private var now = Instant(nanoseconds: 1_000_000_000)
 
     public init(records count: Int) {
@@ -39,9 +39,9 @@ public struct LargeRange {
                 core: QuorumReplica(id: owner, epoch: Epoch(1), isFirst: true),
                 sums: KeySums(range: .all, leafBits: Self.leafBits, leaves: leaves))
         }
-        keeper = AntiEntropyWorker(
-            of: .all, ShardID(1), terms: QuorumPolicy(),
-            placement: QuorumPlacement(epoch: Epoch(1), owners: owners, substitutes: []), now: now)
+        worker = AntiEntropyWorker(
+            of: .all, ShardID(1), policy: QuorumPolicy(),
+            placement: QuorumPlacement(epoch: Epoch(1), owners: owners, hintReplicas: []), now: now)
     }
 
     /// One owner has a newer record, or lacks the key, or has deleted it. `seed`: a higher one than before.
@@ -50,9 +50,9 @@ public struct LargeRange {
         var chosen: Set<Int> = []
         while chosen.count < keys { chosen.insert(Int(random.below(UInt64(count)))) }
         let newer = Sequencer(time: 1 << 40 + seed, counter: 0, node: NodeID(9))
-        for (place, number) in chosen.sorted().enumerated() {
+        for (index, number) in chosen.sorted().enumerated() {
             let records = [QuorumRecord(newer, value: [8]), nil, QuorumRecord(newer, value: nil)]
-            hold(records[place % 3], number, at: place / 3 % 3)
+            hold(records[index % 3], number, at: index / 3 % 3)
         }
     }
 
@@ -63,7 +63,7 @@ public struct LargeRange {
         while !isOver {
             now = now + .milliseconds(100)
             var effects: [AntiEntropyWorker.Effect] = []
-            keeper.tick(newestDelete: .zero, now: now, into: &effects)
+            worker.tick(newestDelete: .zero, now: now, into: &effects)
             while !effects.isEmpty {
                 let batch = effects
                 effects = []
@@ -85,33 +85,33 @@ public struct LargeRange {
     private mutating func carry(
         _ request: QuorumRequest, _ cost: inout Cost, _ effects: inout [AntiEntropyWorker.Effect]
     ) {
-        let answer = QuorumCore.QuorumAnswer(
-            number: request.number, epoch: Epoch(1), content: answer(request))
+        let response = QuorumCore.QuorumReply(
+            number: request.number, epoch: Epoch(1), content: response(request))
         var writer = ByteWriter()
         request.encode(into: &writer)
-        answer.encode(into: &writer)
+        response.encode(into: &writer)
         cost.requests += 1
         cost.bytes += writer.count
-        keeper.receive(answer, now: now, into: &effects)
+        worker.receive(response, now: now, into: &effects)
     }
 
-    private mutating func answer(
+    private mutating func response(
         _ request: QuorumRequest
-    ) -> QuorumCore.QuorumAnswer.Content {
-        let place = Int(request.replica.rawValue) - 1
+    ) -> QuorumCore.QuorumReply.Content {
+        let index = Int(request.replica.rawValue) - 1
         switch request.content {
         case .key(let key, let asked):
             let number = number(of: key)
-            let (reply, record) = copies[place].core.answer(
-                asked, epoch: request.epoch, held: record(number, at: place), wallClock: 0)
-            hold(record, number, at: place)
+            let (reply, record) = copies[index].core.response(
+                asked, epoch: request.epoch, held: record(number, at: index), wallClock: 0)
+            hold(record, number, at: index)
             return .key(reply)
         case .compare(let compared):
-            if let parts = copies[place].sums.parts(of: compared) { return .parts(parts) }
+            if let parts = copies[index].sums.parts(of: compared) { return .parts(parts) }
             var parts = KeyParts(compared)
             let end = compared.range.end.map(number) ?? count
             for number in number(of: compared.range.start)..<end {
-                guard let record = record(number, at: place) else { continue }
+                guard let record = record(number, at: index) else { continue }
                 let key = Self.key(number)
                 parts.add(key, sum: record.sum(of: key))
             }
@@ -120,26 +120,26 @@ public struct LargeRange {
         }
     }
 
-    private func record(_ number: Int, at place: Int) -> QuorumRecord? {
-        copies[place].changed[number]
+    private func record(_ number: Int, at index: Int) -> QuorumRecord? {
+        copies[index].changed[number]
             ?? QuorumRecord(Self.sequencer(of: number), value: Self.value)
     }
 
-    private mutating func hold(_ record: QuorumRecord?, _ number: Int, at place: Int) {
-        let old = self.record(number, at: place)
+    private mutating func hold(_ record: QuorumRecord?, _ number: Int, at index: Int) {
+        let old = self.record(number, at: index)
         guard old != record else { return }
-        copies[place].sums.replace(Self.key(number), old, by: record)
-        copies[place].changed.updateValue(record, forKey: number)
+        copies[index].sums.replace(Self.key(number), old, by: record)
+        copies[index].changed.updateValue(record, forKey: number)
     }
 
     // MARK: Records
 
     private static func key(_ number: Int) -> Bytes {
         var key = Bytes(repeating: UInt8(ascii: "0"), count: 12)
-        var (rest, place) = (number, key.count)
+        var (rest, index) = (number, key.count)
         while rest > 0 {
-            place -= 1
-            key[place] += UInt8(rest % 10)
+            index -= 1
+            key[index] += UInt8(rest % 10)
             rest /= 10
         }
         return key

@@ -232,11 +232,11 @@ struct MigrationReplica {
         let decision = try owned.decide(record) { () throws(DatabaseError) in present }
         if let error = decision.error { throw error }
         take(decision, record.value, of: key, flags: record.flags)
-        if backupCanary == .importsAsChanges { noteChange(of: key, in: owned, logged) }
+        if backupCanary == .importsAsChanges { recordChange(of: key, in: owned, logged) }
     }
 
     /// What a backup gets to know of a write.
-    private mutating func noteChange(
+    private mutating func recordChange(
         of key: Bytes, in owned: OwnedShard, _ sequencer: Sequencer
     ) {
         let record = records[key].flatMap { $0.version.isTombstone ? nil : $0.body }
@@ -265,7 +265,7 @@ struct MigrationReplica {
         }
         if canary == .noTombstones, decision.effect == .putTombstone { decision.effect = .remove }
         take(decision, operation.value, of: key)
-        noteChange(of: key, in: owned, decision.sequencer)
+        recordChange(of: key, in: owned, decision.sequencer)
         let version = records[key]?.version
         return MigrationWrite(
             shard: operation.shard, epoch: operation.epoch, key: key,

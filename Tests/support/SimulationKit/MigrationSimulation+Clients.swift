@@ -16,7 +16,7 @@ struct MigrationRequest {
     var key: Bytes
     var value: Bytes
     /// Of a transaction: what its former owners told of its keys so far.
-    var told: [MigrationAnswer] = []
+    var told: [MigrationReply] = []
 
     var bytes: Bytes {
         MigrationSimulation.operation(
@@ -26,7 +26,7 @@ struct MigrationRequest {
 }
 
 /// What the former owner of a shard has of a key.
-struct MigrationAnswer {
+struct MigrationReply {
     var shard: ShardID
     var epoch: Epoch
     var key: Bytes
@@ -222,7 +222,7 @@ extension MigrationSimulation {
         {
             return send(.keyRequest(request, from: source))
         }
-        try answer(request, own, group)
+        try respond(request, own, group)
     }
 
     /// What this group holds, for a read that asks both.
@@ -235,7 +235,7 @@ extension MigrationSimulation {
     }
 
     /// Answers with what is there. What is over by the leader's clock alone has to be over by the log first.
-    private mutating func answer(
+    private mutating func respond(
         _ request: MigrationRequest, _ record: MigrationRecord?, _ group: Int
     ) throws(DatabaseError) {
         var version = record?.version
@@ -271,7 +271,7 @@ extension MigrationSimulation {
         count { $0.dualReads += 1 }
         let own = ownRecord(of: request.key, group)
         let isOwn = newer(own?.version, record?.version) == own?.version
-        try? answer(request, held.isImporting && !isOwn ? record : own, group)
+        try? respond(request, held.isImporting && !isOwn ? record : own, group)
     }
 
     /// Once it is known what the former owners have of all its keys, that is logged in front of it.
@@ -300,9 +300,9 @@ extension MigrationSimulation {
             request.flags.insert(.previousImported)
         }
         var operations: [(Bytes, MigrationWaiter)] = []
-        for answer in request.told {
-            guard let record = answer.record else { continue }
-            let bytes = Self.importOperation(answer.shard, answer.epoch, answer.key, record)
+        for response in request.told {
+            guard let record = response.record else { continue }
+            let bytes = Self.importOperation(response.shard, response.epoch, response.key, record)
             operations.append((bytes, .none))
         }
         operations.append((request.bytes, .client(operation: request.operation)))
@@ -342,7 +342,7 @@ extension MigrationSimulation {
         guard let held = try? group.state.readable(request.shard, request.epoch),
             case .fenced = held.phase
         else { return }
-        send(.keyAnswer(request, group.records[request.key]))
+        send(.keyResponse(request, group.records[request.key]))
     }
 
     /// The former owner's record is here: it is logged in front of a write that depends on it.
@@ -352,7 +352,7 @@ extension MigrationSimulation {
         var request = request
         if request.code == .transact {
             request.told.append(
-                MigrationAnswer(
+                MigrationReply(
                     shard: request.shard, epoch: request.epoch, key: request.key, record: record))
             return receive(request)
         }

@@ -65,14 +65,14 @@ extension MigrationSimulation {
         let actions = one.core.poll(
             ImportContext(
                 role: part, cursor: owned.cursor, applied: LogIndex(UInt64(replica.applied)),
-                hasRoom: !isFaulty || random.chance(9, in: 10),
+                hasSpace: !isFaulty || random.chance(9, in: 10),
                 sliceBytes: 1 + Int(random.below(16)),
                 now: instant))
         for action in actions {
             let done = now + 1 + random.below(delayMax)
             switch action {
             case .pull(let query):
-                let (blocks, summary) = answer(query, of: owned, group, role)
+                let (blocks, summary) = response(query, of: owned, group, role)
                 heap.push(.slice(group, role, .pulled(token: one.token, blocks, summary)), at: done)
             case .checkpoint: heap.push(.slice(group, role, .checkpointed(id: one.id)), at: done)
             case .ingest(let blocks):
@@ -140,7 +140,7 @@ extension MigrationSimulation {
     }
 
     /// From either replica of the former owner, or from the asker's peer. No summary: it has refused.
-    private mutating func answer(
+    private mutating func response(
         _ query: SliceQuery, of owned: OwnedShard, _ group: Int, _ role: MigrationRole
     ) -> ([MigrationBlock], SliceSummary?) {
         guard case .importing(.group(let former), _, _) = owned.phase else { return ([], nil) }

@@ -39,7 +39,7 @@ public struct MigrationSimulation {
         case chunkRequest(MigrationChunkRequest)
         case chunk(MigrationChunk)
         case keyRequest(MigrationRequest, from: GroupID)
-        case keyAnswer(MigrationRequest, MigrationRecord?)
+        case keyResponse(MigrationRequest, MigrationRecord?)
     }
 
     /// What a run did: a run that did little shows little.
@@ -197,7 +197,7 @@ public struct MigrationSimulation {
         case .chunkRequest(let request): serve(request)
         case .chunk(let chunk): install(chunk)
         case .keyRequest(let request, let source): serveKey(request, from: source)
-        case .keyAnswer(let request, let record): importFirst(request, record)
+        case .keyResponse(let request, let record): importFirst(request, record)
         }
     }
 

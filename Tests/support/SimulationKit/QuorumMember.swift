@@ -68,7 +68,7 @@ struct QuorumMember {
     mutating func adopt(_ epoch: Epoch) { state.core.adopt(epoch) }
 
     mutating func didCopy(from start: Bytes, to end: Bytes?, epoch: Epoch)
-        -> QuorumCore.QuorumAnswer.Content
+        -> QuorumCore.QuorumReply.Content
     {
         state.core.didCopy(from: start, to: end, of: .all, epoch: epoch)
     }
@@ -77,11 +77,11 @@ struct QuorumMember {
         state.core.apply(step, epoch: epoch, isEmpty: state.records.isEmpty)
     }
 
-    mutating func answer(
+    mutating func response(
         _ request: KeyRequest, _ key: Bytes, epoch: Epoch, wallClock: UInt64
     ) throws(Violation) -> KeyReply {
         let held = state.records[key]
-        let (reply, record) = state.core.answer(
+        let (reply, record) = state.core.response(
             request, epoch: epoch, held: held, wallClock: wallClock)
         if held == nil, let record, !record.values.isEmpty, record.newest <= state.core.agreed {
             throw Violation(
@@ -113,9 +113,9 @@ struct QuorumMember {
 
     mutating func parts(of compared: ComparedRange) throws(Violation) -> [KeyPart] {
         finishCut()
-        for (place, leaf) in sums.leaves.enumerated() {
-            let isLast = place + 1 == sums.leaves.count
-            let end = isLast ? nil : sums.leaves[place + 1].start
+        for (index, leaf) in sums.leaves.enumerated() {
+            let isLast = index + 1 == sums.leaves.count
+            let end = isLast ? nil : sums.leaves[index + 1].start
             guard leaf == count(KeyRange(start: leaf.start, end: end)) else {
                 throw Violation(
                     description: "sums of replica \(state.core.id) are not those of its records")

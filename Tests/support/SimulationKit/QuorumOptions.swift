@@ -28,7 +28,7 @@ public enum QuorumCanary: String, Sendable, CaseIterable {
 }
 
 struct QuorumOptions {
-    var terms: QuorumPolicy
+    var policy: QuorumPolicy
     var delayMax: UInt64
     var lossPercent: UInt64
     /// Messages that come again, up to 15 s late.
@@ -53,7 +53,7 @@ struct QuorumOptions {
         let sizes = [(3, 2, 2), (3, 2, 2), (5, 3, 3), (5, 2, 4), (3, 1, 3)]
         let (copies, writes, reads) = canary == nil ? pick(sizes) : sizes[0]
         let kind = random.below(8)
-        terms = QuorumPolicy(
+        policy = QuorumPolicy(
             copies: copies, writes: writes, reads: reads, conflicts: kind >= 5 ? .keep : .last,
             isSloppy: kind == 4 || kind == 7)
         delayMax = pick([3, 10, 40])
@@ -64,12 +64,12 @@ struct QuorumOptions {
         faultMax = pick([200, 1_000])
         skewMax = pick([0, 20, 5_000])
         // One copy of an acknowledged write is left, and as many owners as a new one is filled from.
-        losesDisks = writes >= 2 && reads < copies && !terms.isSloppy && random.chance(1, in: 2)
+        losesDisks = writes >= 2 && reads < copies && !policy.isSloppy && random.chance(1, in: 2)
         moveOdds = pick([nil, 50, 400])
         fullPercent = pick([0, 50])
         guard let canary else { return }
-        terms.conflicts = canary == .valueAlone ? .keep : .last
-        terms.isSloppy = false
+        policy.conflicts = canary == .valueAlone ? .keep : .last
+        policy.isSloppy = false
         lossPercent = 15
         straysPercent = 10
         faultMax = 200

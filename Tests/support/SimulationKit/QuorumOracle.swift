@@ -5,7 +5,7 @@ import QuorumCore
 
 /// Remembers every write that was ever sent, and what clients were told of them.
 struct QuorumOracle {
-    private let terms: QuorumPolicy
+    private let policy: QuorumPolicy
     private var registers: RegisterFloors<Sequencer>
     /// Of `CONFLICTS LAST`, per key: what was written under which sequencer; nil: deleted.
     private var writes: [[Sequencer: Bytes?]]
@@ -15,8 +15,8 @@ struct QuorumOracle {
     /// Values that a put replaced, or may have.
     private var replaced: Set<Bytes> = []
 
-    init(terms: QuorumPolicy, keys: Int) {
-        self.terms = terms
+    init(policy: QuorumPolicy, keys: Int) {
+        self.policy = policy
         registers = RegisterFloors(count: keys, none: .zero)
         writes = Array(repeating: [:], count: keys)
         deletes = Array(repeating: [], count: keys)
@@ -53,11 +53,11 @@ struct QuorumOracle {
     mutating func wrote(
         _ sequencer: Sequencer, _ value: Bytes?, key: Int, since start: Start
     ) throws(Violation) {
-        if terms.conflicts == .keep {
+        if policy.conflicts == .keep {
             if let value { kept[key].append(value) }
         } else {
             // Two sides of a partition may each take one, and the higher one stays.
-            let floor = terms.isSloppy ? .zero : start.floor
+            let floor = policy.isSloppy ? .zero : start.floor
             try registers.wrote(key: key, version: sequencer, floor: floor)
         }
     }
@@ -65,7 +65,7 @@ struct QuorumOracle {
     // MARK: Reads
 
     mutating func read(_ held: Holding, key: Int, since start: Start) throws(Violation) {
-        if !terms.isSloppy { try check(held, key: key, since: start, "read") }
+        if !policy.isSloppy { try check(held, key: key, since: start, "read") }
     }
 
     /// All is healed, and an owner holds this.
@@ -76,7 +76,7 @@ struct QuorumOracle {
     private mutating func check(
         _ held: Holding, key: Int, since start: Start, _ reader: String
     ) throws(Violation) {
-        if terms.conflicts == .keep {
+        if policy.conflicts == .keep {
             let values = held.record?.values.map(\.bytes) ?? []
             for value in kept[key].prefix(start.kept)
             where !replaced.contains(value) && !values.contains(value) {

@@ -46,7 +46,7 @@ extension QuorumSimulation {
         let value = random.chance(1, in: 4) ? nil : withUnsafeBytes(of: number) { Bytes($0) }
         var goal = QuorumOperation.Goal.read
         if random.chance(1, in: 2) {
-            if options.terms.conflicts == .last {
+            if options.policy.conflicts == .last {
                 goal = .write(value)
             } else {
                 // Some put without having read.
@@ -95,10 +95,10 @@ extension QuorumSimulation {
         _ goal: QuorumOperation.Goal, key: Int, for client: Int,
         at coordinator: Int, number: Int
     ) throws(Violation) {
-        var terms = options.terms
-        if canary == .unconfirmedRead { terms.isWeak = true }
+        var policy = options.policy
+        if canary == .unconfirmedRead { policy.isWeak = true }
         let core = QuorumOperation(
-            goal, terms: terms, placement: shuffled(coordinators[coordinator].placement),
+            goal, policy: policy, placement: shuffled(coordinators[coordinator].placement),
             patience: .milliseconds(30 + random.below(100)),
             deadline: instant + .milliseconds(2_000), now: instant)
         coordinators[coordinator].operations[number] = RunningOperation(

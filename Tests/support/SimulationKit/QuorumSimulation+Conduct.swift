@@ -21,23 +21,25 @@ extension QuorumSimulation {
         if canary == nil { throw Violation(description: description) }
     }
 
-    private func state(_ replica: ReplicaID) -> QuorumMember.State { members[place(replica)].state }
+    private func state(_ replica: ReplicaID) -> QuorumMember.State {
+        members[position(replica)].state
+    }
 
     /// A coordinator tells its client. `placement`: as it knows it.
     func check(
         _ outcome: QuorumOperation.Outcome, of running: RunningOperation,
         in placement: QuorumPlacement
     ) throws(Violation) {
-        let terms = options.terms
+        let policy = options.policy
         let heard = Set(running.heard.filter { $0.epoch == placement.epoch }.map(\.replica)).count
         switch outcome {
-        case .read where heard < terms.reads, .written where heard < terms.writes:
+        case .read where heard < policy.reads, .written where heard < policy.writes:
             try breach("\(outcome) rests on \(heard) answers of epoch \(placement.epoch)")
-        case .written(let sequencer) where !terms.isSloppy:
+        case .written(let sequencer) where !policy.isSloppy:
             let key = Self.keys[running.key]
             for set in placement.sets
-            where set.count(where: { members[place($0)].disk.has(sequencer, of: key) })
-                < terms.writes
+            where set.count(where: { members[position($0)].disk.has(sequencer, of: key) })
+                < policy.writes
             {
                 try breach("\(sequencer) is acknowledged, and too few of \(set) have it")
             }
@@ -69,14 +71,14 @@ extension QuorumSimulation {
 
     /// The controller is about to go from its placement to the next one.
     func check(_ next: QuorumPlacement) throws(Violation) {
-        if let newcomer = placement.newcomer, next.readers.contains(newcomer),
-            state(newcomer).core.agreed < agreedBeforeFilling
+        if let joiningOwner = placement.joiningOwner, next.readers.contains(joiningOwner),
+            state(joiningOwner).core.agreed < agreedBeforeFilling
         {
-            try breach("\(newcomer) is read from, and does not know which deletes are gone")
+            try breach("\(joiningOwner) is read from, and does not know which deletes are gone")
         }
-        guard !placement.isSettled, placement.newcomer == nil else { return }
+        guard !placement.isSettled, placement.joiningOwner == nil else { return }
         let behind = placement.sets[0].count { state($0).core.epoch < placement.epoch }
-        if behind >= options.terms.reads {
+        if behind >= options.policy.reads {
             try breach("former owners are left while \(behind) serve as before")
         }
     }

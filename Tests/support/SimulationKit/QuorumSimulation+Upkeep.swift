@@ -23,49 +23,49 @@ extension QuorumSimulation {
         }
         tuning.retryInterval = tuning.roundInterval
         tuning.returnTime = tuning.roundInterval
-        var terms = options.terms
-        if canary == .oneSource { terms.reads = 1 }
+        var policy = options.policy
+        if canary == .oneSource { policy.reads = 1 }
         return SimulatedKeeper(
             core: AntiEntropyWorker(
-                of: .all, ShardID(1), terms: terms, placement: placement, tuning: tuning,
+                of: .all, ShardID(1), policy: policy, placement: placement, tuning: tuning,
                 now: instant))
     }
 
-    func keep(_ place: Int) throws(Violation) {
-        heap.push(.upkeep(place), at: now + (isLoaded ? 10 : 50) + random.below(20))
+    func keep(_ index: Int) throws(Violation) {
+        heap.push(.upkeep(index), at: now + (isLoaded ? 10 : 50) + random.below(20))
         var effects: [AntiEntropyWorker.Effect] = []
         // Nodes reach level 6 at different times.
-        keepers[place].core.resumesCopies = place == 0
+        keepers[index].core.resumesCopies = index == 0
         // To the others connections seem to stand.
-        if place == 0 {
-            let away = placement.members.filter { !members[self.place($0)].isUp }
-            keepers[place].core.miss(away, now: instant)
+        if index == 0 {
+            let away = placement.members.filter { !members[self.position($0)].isUp }
+            keepers[index].core.miss(away, now: instant)
         }
-        keepers[place].core.tick(newestDelete: newest(), now: instant, into: &effects)
-        try carryOut(effects, of: place)
+        keepers[index].core.tick(newestDelete: newest(), now: instant, into: &effects)
+        try carryOut(effects, of: index)
     }
 
     private func newest() -> Sequencer {
         placement.owners.reduce(.zero) { newest, owner in
-            members[place(owner)].state.records.values.reduce(newest) { max($0, $1.newest) }
+            members[position(owner)].state.records.values.reduce(newest) { max($0, $1.newest) }
         }
     }
 
-    func take(_ answer: QuorumAnswer, to message: QuorumMessage) throws(Violation) {
-        if case .adopted = answer {
+    func take(_ response: QuorumResponse, to message: QuorumMessage) throws(Violation) {
+        if case .adopted = response {
             if message.epoch == placement.epoch, !adopted.contains(message.to) {
                 adopted.append(message.to)
             }
             return
         }
-        let place = message.from - Self.routerCount
-        guard place >= 0 else {
-            if case .key(let reply) = answer { try receive(reply, to: message) }
+        let index = message.from - Self.routerCount
+        guard index >= 0 else {
+            if case .key(let reply) = response { try receive(reply, to: message) }
             return
         }
-        guard let number = keepers[place].asked.removeValue(forKey: message.number) else { return }
-        var content: QuorumCore.QuorumAnswer.Content
-        switch answer {
+        guard let number = keepers[index].asked.removeValue(forKey: message.number) else { return }
+        var content: QuorumCore.QuorumReply.Content
+        switch response {
         case .key(let reply): content = .key(reply)
         case .floors(let floors): content = .floors(floors)
         case .parts(let parts): content = .parts(parts)
@@ -79,26 +79,26 @@ extension QuorumSimulation {
             content = .parts([KeyPart(start: range.range.start)])
         }
         var effects: [AntiEntropyWorker.Effect] = []
-        keepers[place].core.receive(
-            QuorumCore.QuorumAnswer(number: number, epoch: message.epoch, content: content),
+        keepers[index].core.receive(
+            QuorumCore.QuorumReply(number: number, epoch: message.epoch, content: content),
             now: instant, into: &effects)
-        try carryOut(effects, of: place)
+        try carryOut(effects, of: index)
     }
 
-    private func carryOut(_ effects: [AntiEntropyWorker.Effect], of place: Int) throws(Violation) {
+    private func carryOut(_ effects: [AntiEntropyWorker.Effect], of index: Int) throws(Violation) {
         for effect in effects {
             switch effect {
-            case .send(let request): send(request, of: place)
+            case .send(let request): send(request, of: index)
             case .repaired: report.repaired += 1
             case .delivered: report.hints += 1
             case .compared: report.floors += 1
             case .filled:
-                if keepers[place].core.epoch == placement.epoch { try change(placement.switched()) }
+                if keepers[index].core.epoch == placement.epoch { try change(placement.switched()) }
             }
         }
     }
 
-    private func send(_ request: QuorumRequest, of place: Int) {
+    private func send(_ request: QuorumRequest, of index: Int) {
         let body: QuorumMessage.Body
         switch request.content {
         case .key(let key, let asked): body = .key(key, asked)
@@ -111,9 +111,9 @@ extension QuorumSimulation {
         case .refill: preconditionFailure("anti-entropy workers restore nothing")
         }
         let number = newNumber()
-        keepers[place].asked[number] = request.number
+        keepers[index].asked[number] = request.number
         send(
-            body, to: request.replica, from: Self.routerCount + place, epoch: request.epoch,
+            body, to: request.replica, from: Self.routerCount + index, epoch: request.epoch,
             number: number)
     }
 }

@@ -26,7 +26,7 @@ struct QuorumMessage {
     var body: Body
 }
 
-enum QuorumAnswer {
+enum QuorumResponse {
     case key(KeyReply)
     case floors(Floors)
     case parts([KeyPart])
@@ -42,8 +42,8 @@ public final class QuorumSimulation {
     enum Event {
         case client(Int)
         case request(QuorumMessage)
-        case synced(ReplicaID, run: Int, QuorumMember.State, QuorumMessage, QuorumAnswer?)
-        case answer(QuorumMessage, QuorumAnswer)
+        case synced(ReplicaID, run: Int, QuorumMember.State, QuorumMessage, QuorumResponse?)
+        case response(QuorumMessage, QuorumResponse)
         case tick(coordinator: Int, number: Int)
         case map(Int)
         case upkeep(Int)
@@ -137,11 +137,11 @@ public final class QuorumSimulation {
         var random = SeededRandom(seed: seed)
         options = QuorumOptions(canary: canary, random: &random)
         self.random = random
-        let owners = (1...UInt32(options.terms.copies)).map { ReplicaID($0) }
-        let substitutes = (1...2).map { ReplicaID(UInt32(owners.count + $0)) }
-        placement = QuorumPlacement(epoch: Epoch(1), owners: owners, substitutes: substitutes)
-        oracle = QuorumOracle(terms: options.terms, keys: Self.keys.count)
-        for _ in owners + substitutes { addMember(isFirst: true) }
+        let owners = (1...UInt32(options.policy.copies)).map { ReplicaID($0) }
+        let hintReplicas = (1...2).map { ReplicaID(UInt32(owners.count + $0)) }
+        placement = QuorumPlacement(epoch: Epoch(1), owners: owners, hintReplicas: hintReplicas)
+        oracle = QuorumOracle(policy: options.policy, keys: Self.keys.count)
+        for _ in owners + hintReplicas { addMember(isFirst: true) }
         for _ in 0..<Self.keeperCount { keepers.append(newKeeper()) }
         for _ in 0..<Self.routerCount {
             coordinators.append(QuorumCoordinator(placement: placement, number: newNumber()))
@@ -152,7 +152,7 @@ public final class QuorumSimulation {
     /// Runs with faults for so many simulated seconds, then until all owners are alike.
     public func run(seconds: UInt64) throws(Violation) -> Report {
         for client in 0..<Self.clientCount { heap.push(.client(client), at: now) }
-        for place in 0..<Self.routerCount + Self.keeperCount { heap.push(.map(place), at: now) }
+        for index in 0..<Self.routerCount + Self.keeperCount { heap.push(.map(index), at: now) }
         for keeper in 0..<Self.keeperCount { heap.push(.upkeep(keeper), at: now) }
         heap.push(.controller, at: now)
         heap.push(.fault, at: now + 100)
@@ -186,11 +186,11 @@ public final class QuorumSimulation {
         switch event {
         case .client(let client): try startOperation(client)
         case .request(let message): try receive(message)
-        case .synced(let replica, let run, let state, let message, let answer):
-            guard members[place(replica)].run == run else { return }
-            members[place(replica)].synced(state)
-            if let answer { reply(answer, to: message) }
-        case .answer(let message, let answer): try take(answer, to: message)
+        case .synced(let replica, let run, let state, let message, let response):
+            guard members[position(replica)].run == run else { return }
+            members[position(replica)].synced(state)
+            if let response { reply(response, to: message) }
+        case .response(let message, let response): try take(response, to: message)
         case .tick(let coordinator, let number): try tick(coordinator, number)
         case .map(let coordinator): try readMap(coordinator)
         case .upkeep(let keeper): try keep(keeper)
@@ -198,34 +198,36 @@ public final class QuorumSimulation {
         case .fault: injectFault()
         case .heal(let links): if brokenLinks == links { brokenLinks = nil }
         case .resume(let replica, let run): try resume(replica, run: run)
-        case .restart(let replica): members[place(replica)].restart()
+        case .restart(let replica): members[position(replica)].restart()
         }
     }
 
     /// Why this is not the end yet; nil when all owners hold the same, and that is what clients were told.
     private func unrest() throws(Violation) -> String? {
         guard placement.isSettled else { return "an owner is being replaced: \(placement)" }
-        let first = members[place(placement.owners[0])].state
+        let first = members[position(placement.owners[0])].state
         for owner in placement.owners {
-            let state = members[place(owner)].state
+            let state = members[position(owner)].state
             guard state.records == first.records else { return "owners differ" }
             guard state.records.values.allSatisfy({ !$0.values.isEmpty }) else {
                 return "tombstones are left"
             }
         }
-        for substitute in placement.substitutes {
-            guard members[place(substitute)].state.records.isEmpty else { return "hints are left" }
+        for hintReplica in placement.hintReplicas {
+            guard members[position(hintReplica)].state.records.isEmpty else {
+                return "hints are left"
+            }
         }
-        for (place, key) in Self.keys.enumerated() {
+        for (index, key) in Self.keys.enumerated() {
             let held = Holding(record: first.records[key], floor: first.core.agreed)
-            try oracle.rests(held, key: place)
+            try oracle.rests(held, key: index)
         }
         return nil
     }
 
     // MARK: Helpers
 
-    func place(_ replica: ReplicaID) -> Int { Int(replica.rawValue) - 1 }
+    func position(_ replica: ReplicaID) -> Int { Int(replica.rawValue) - 1 }
 
     var instant: Instant { Instant(nanoseconds: now * 1_000_000) }
 
@@ -249,7 +251,7 @@ public final class QuorumSimulation {
         func skew() -> Int64 {
             Int64(random.below(2 * options.skewMax + 1)) - Int64(options.skewMax)
         }
-        for place in members.indices { members[place].skew = skew() }
-        for place in coordinators.indices { coordinators[place].skew = skew() }
+        for index in members.indices { members[index].skew = skew() }
+        for index in coordinators.indices { coordinators[index].skew = skew() }
     }
 }

@@ -76,8 +76,8 @@ extension Simulation {
 
     func serveReady(_ node: SimulatedNode) throws(Violation) {
         let position = node.machine.position.index
-        while let place = node.readyReads.firstIndex(where: { $0.index <= position }) {
-            let read = node.readyReads.remove(at: place)
+        while let index = node.readyReads.firstIndex(where: { $0.index <= position }) {
+            let read = node.readyReads.remove(at: index)
             try serve(read.operation, mode: .quorum, node)
         }
     }

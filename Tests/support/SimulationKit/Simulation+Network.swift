@@ -106,9 +106,9 @@ extension Simulation {
         let (leader, candidate) = (leaderPlace(), randomPlace())
         guard let term = nodes[leader].replica?.term, leader != candidate else { return }
         isolateLeader()
-        for place in nodes.indices where place != leader {
+        for index in nodes.indices where index != leader {
             let delay = faultRandom.below(options.delayMicrosMax) * 1_000
-            heap.push(.unreachable(nodes[leader].id, at: nodes[place].id), at: time + delay)
+            heap.push(.unreachable(nodes[leader].id, at: nodes[index].id), at: time + delay)
         }
         heap.push(.nominate(nodes[candidate].id, term.next()), at: time)
     }
@@ -152,8 +152,8 @@ extension Simulation {
         let wait = options.tuning.leaseDuration.count * 5 / 4
         let late = wait + (3 + faultRandom.below(30)) * 1_000_000
         heap.push(.nominate(nodes[candidate].id, term.next()), at: time + late)
-        for place in nodes.indices where place != leader && place != candidate {
-            if faultRandom.chance(4, in: 5) { heap.push(.bounce(place), at: time + wait) }
+        for index in nodes.indices where index != leader && index != candidate {
+            if faultRandom.chance(4, in: 5) { heap.push(.bounce(index), at: time + wait) }
         }
     }
 

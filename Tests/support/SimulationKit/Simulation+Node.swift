@@ -69,10 +69,10 @@ extension Simulation {
         }
         if !effects.committed.isEmpty { scheduleApply(node) }
         for ready in effects.readsReady {
-            guard let place = node.reads.firstIndex(where: { $0.token == ready.token }) else {
+            guard let index = node.reads.firstIndex(where: { $0.token == ready.token }) else {
                 throw Violation(description: "a read was answered twice at \(node.id)")
             }
-            let read = node.reads.remove(at: place)
+            let read = node.reads.remove(at: index)
             if read.mode == .quorum { try checkConfirmation(of: read, at: node) }
             if ready.index <= node.machine.position.index {
                 try serve(read.operation, mode: read.mode, node)
@@ -82,10 +82,10 @@ extension Simulation {
         }
         for refused in effects.readsRefused { node.reads.removeAll { $0.token == refused.token } }
         for outcome in effects.membershipOutcomes {
-            guard let place = node.changes.firstIndex(where: { $0.token == outcome.token }) else {
+            guard let index = node.changes.firstIndex(where: { $0.token == outcome.token }) else {
                 throw Violation(description: "a change was answered twice at \(node.id)")
             }
-            let change = node.changes.remove(at: place).change
+            let change = node.changes.remove(at: index).change
             if outcome.error == nil { try checkOutcome(change, node) }
         }
         for task in effects.spills { enqueue(.task(task), node) }
@@ -252,8 +252,8 @@ extension Simulation {
         }
         node.isApplying = false
         let end = node.applyQueue.count
-        for place in node.applyHead..<end {
-            let entry = node.applyQueue[place]
+        for index in node.applyHead..<end {
+            let entry = node.applyQueue[index]
             guard entry.index == node.machine.position.index.next() else {
                 throw Violation(description: "\(node.id) was handed \(entry.index) out of order")
             }

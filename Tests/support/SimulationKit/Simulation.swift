@@ -171,20 +171,20 @@ public final class Simulation {
             try step(node(to), .event(.message(from: from, message)))
         case .unreachable(let replica, let peer):
             try step(node(peer), .event(.unreachable(replica)))
-        case .timer(let place, let incarnation):
-            let node = nodes[place]
+        case .timer(let index, let incarnation):
+            let node = nodes[index]
             guard node.incarnation == incarnation, node.isUp, node.timerAt == time else { return }
             node.timerAt = .max
-            trace.add(UInt64(place))
+            trace.add(UInt64(index))
             try step(node, .event(.tick))
-        case .diskDone(let place, let incarnation):
-            try finishDiskBatch(nodes[place], incarnation: incarnation)
-        case .apply(let place, let incarnation):
-            try applyNext(nodes[place], incarnation: incarnation)
-        case .flush(let place, let incarnation):
-            try finishFlush(nodes[place], incarnation: incarnation)
-        case .spillDone(let place, let incarnation):
-            try finishSpillJob(nodes[place], incarnation: incarnation)
+        case .diskDone(let index, let incarnation):
+            try finishDiskBatch(nodes[index], incarnation: incarnation)
+        case .apply(let index, let incarnation):
+            try applyNext(nodes[index], incarnation: incarnation)
+        case .flush(let index, let incarnation):
+            try finishFlush(nodes[index], incarnation: incarnation)
+        case .spillDone(let index, let incarnation):
+            try finishSpillJob(nodes[index], incarnation: incarnation)
         case .client:
             try runClient()
         case .fault:
@@ -197,18 +197,18 @@ public final class Simulation {
             try runAdmin()
         case .heal(let number):
             if number == partitionNumber { healLinks() }
-        case .resume(let place, let incarnation):
-            if nodes[place].incarnation == incarnation { try resume(nodes[place]) }
-        case .restart(let place):
-            start(nodes[place])
-        case .bounce(let place):
-            bounce(nodes[place])
+        case .resume(let index, let incarnation):
+            if nodes[index].incarnation == incarnation { try resume(nodes[index]) }
+        case .restart(let index):
+            start(nodes[index])
+        case .bounce(let index):
+            bounce(nodes[index])
         case .snapshotArrives(let from, let incarnation, let to, let machine):
             try receiveSnapshot(from: from, incarnation: incarnation, to: node(to), machine)
-        case .snapshotReport(let place, let incarnation, let to, let position, let succeeded):
-            guard nodes[place].incarnation == incarnation else { return }
+        case .snapshotReport(let index, let incarnation, let to, let position, let succeeded):
+            guard nodes[index].incarnation == incarnation else { return }
             try step(
-                nodes[place],
+                nodes[index],
                 .event(.snapshotSent(to: to, position: position, succeeded: succeeded)))
         case .progressCheck:
             try checkProgress()

@@ -24,7 +24,7 @@ public final class MemoryEngine: StorageEngine {
     public var isHeldUp: Bool { false }
     public func endWaiting() {}
 
-    public func scrub(_ pace: any ScrubRateLimiter) -> Bool { true }
+    public func scrub(_ rateLimiter: any ScrubRateLimiter) -> Bool { true }
 
     public func apply(_ batch: EngineBatch) throws(DatabaseError) {
         state.withLock { state in

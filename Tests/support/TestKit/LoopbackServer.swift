@@ -29,7 +29,7 @@ public struct Responder: Sendable {
         _ = bytes.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
     }
 
-    public func answer(_ status: String, _ body: String) {
+    public func respond(_ status: String, _ body: String) {
         send("HTTP/1.1 \(status)\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)")
     }
 

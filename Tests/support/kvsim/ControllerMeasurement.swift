@@ -116,24 +116,24 @@ struct ControllerMeasurement {
     private func measureFailures(_ fleet: inout SimulatedFleet) {
         // Nodes of different groups, so that majorities survive.
         var dead: Set<NodeID> = []
-        for place in fleet.nodes.indices where dead.count < failures && !fleet.nodes[place].isSpare
+        for index in fleet.nodes.indices where dead.count < failures && !fleet.nodes[index].isSpare
         {
-            let id = fleet.nodes[place].id
+            let id = fleet.nodes[index].id
             let endangers = fleet.controller.groups.elements.contains { group in
                 group.record.placements.contains { $0.node == id }
                     && group.record.placements.contains { dead.contains($0.node) }
             }
             if !endangers { dead.insert(id) }
         }
-        let places = fleet.nodes.indices.filter { dead.contains(fleet.nodes[$0].id) }
-        for place in places { fleet.kill(place) }
+        let indexes = fleet.nodes.indices.filter { dead.contains(fleet.nodes[$0].id) }
+        for index in indexes { fleet.kill(index) }
         let before = fleet.now
         func leaderless() -> Int { fleet.controller.groups.elements.count { !$0.hasLeader } }
         let orphaned = leaderless()
         while leaderless() > 0, fleet.now - before < .seconds(60) { fleet.pass(milliseconds: 25) }
         row(
             "failures: leaders replaced",
-            "\(orphaned) groups lost theirs with \(places.count) nodes; all led after "
+            "\(orphaned) groups lost theirs with \(indexes.count) nodes; all led after "
                 + "\((fleet.now - before).count / 1_000_000) ms of simulated time")
         report(&fleet, "failures")
         func exposed() -> Int {

@@ -60,7 +60,7 @@ struct MetadataMaker {
         do throws(DatabaseError) {
             if let into { try found(into, records, fleet) }
             if let backup { try write(backup, records, fleet) }
-            if let holdings { try tell(holdings, fleet) }
+            if let holdings { try send(holdings, fleet) }
         } catch {
             fail(error.description)
         }
@@ -101,38 +101,38 @@ struct MetadataMaker {
 
     /// One file per node with its replicas: `PORT`, the frames that answer a tool's hello and its
     /// request for the holdings.
-    private func tell(_ directory: String, _ fleet: SimulatedFleet) throws(DatabaseError) {
+    private func send(_ directory: String, _ fleet: SimulatedFleet) throws(DatabaseError) {
         if mkdir(directory, 0o755) != 0, errno != EEXIST { fail("cannot make \(directory)") }
         let controller = fleet.controller
-        var shardsOf: [GroupID: [ShardHolding]] = [:]
+        var shardsOf: [GroupID: [ShardInventory]] = [:]
         for shard in controller.shards.elements {
             guard let table = controller.tables[shard.table] else { continue }
             shardsOf[shard.group, default: []].append(
-                ShardHolding(shard: shard, partitioning: table.partitioning, standing: .owned))
+                ShardInventory(shard: shard, partitioning: table.partitioning, standing: .owned))
         }
         let records = controller.nodes.elements.map(\.record)
         var model = fleet.model
         var bytes = 0
-        for (place, node) in fleet.nodes.enumerated() {
+        for (index, node) in fleet.nodes.enumerated() {
             guard let record = controller.nodes[node.id]?.record else { continue }
             var writer = ByteWriter()
             Hello(role: .node, cluster: controller.cluster, node: node.id, name: node.name)
                 .append(to: &writer)
-            let head = NodeHoldings(
+            let head = NodeInventory(
                 cluster: controller.cluster, node: record, controllerTerm: controller.term,
                 isControlled: false, mapRevision: controller.mapRevision, nodes: records,
                 tables: controller.tables.elements.map { $0 },
                 groups: controller.groups.elements.map(\.record))
             Frame.append(.holdings, to: &writer) { head.encodeHead(into: &$0) }
-            for report in model.heartbeat(of: place).replicas {
+            for report in model.heartbeat(of: index).replicas {
                 guard let group = controller.groups[report.group]?.record,
                     let own = group.placements.first(where: { $0.replica == report.replica })
                 else { continue }
-                let holding = ReplicaHolding(
+                let inventory = ReplicaInventory(
                     group: group.id, replica: report.replica, engine: group.engine, disk: own.disk,
                     isServing: report.role == .leader, term: report.term, applied: report.applied,
                     voters: group.placements, learners: [], shards: shardsOf[group.id] ?? [])
-                Frame.append(.holdings, to: &writer) { holding.encode(into: &$0) }
+                Frame.append(.holdings, to: &writer) { inventory.encode(into: &$0) }
             }
             Frame.append(.holdings, to: &writer) { _ in }
             let port = String(record.rpcAddress.split(separator: ":").last ?? "")

@@ -11,10 +11,10 @@ struct QuorumRuns {
 
     init(_ words: ArraySlice<String>) {
         var words = Array(words)
-        canary = words.firstIndex(of: "--canary").map { place in
-            guard place + 1 < words.count, let canary = QuorumCanary(rawValue: words[place + 1])
+        canary = words.firstIndex(of: "--canary").map { index in
+            guard index + 1 < words.count, let canary = QuorumCanary(rawValue: words[index + 1])
             else { refuse("--canary is one of \(quorumCanaries)") }
-            words.removeSubrange(place...place + 1)
+            words.removeSubrange(index...index + 1)
             return canary
         }
         let count = words.contains("--seed") && !words.contains("--seeds") ? 1 : 100

@@ -50,7 +50,7 @@ final class ServedFleet {
 
     func registration(of node: Int) -> NodeRegistration {
         model.traffic?.resendSizes()
-        var registration = model.nodes[node].registration(level: .first)
+        var registration = model.nodes[node].registration(formatVersion: .first)
         registration.adminAddress = adminAddress
         return registration
     }

@@ -65,10 +65,10 @@ final class ServedNode: RPCConnectionDelegate {
             guard !outcomes.isEmpty else { return }
             connection.send(.commandOutcomes) { CommandOutcome.encode(outcomes, into: &$0) }
         case .standing:
-            let standing = try ControllerStanding(from: &reader)
-            if let levels = standing.levels { marked = levels.closing }
+            let role = try ControllerRole(from: &reader)
+            if let formatVersions = role.formatVersions { marked = formatVersions.closing }
             // A standby forgets registrations. Reconnecting registers again.
-            if !standing.isActing { connection.close() }
+            if !role.isActive { connection.close() }
         default: break
         }
     }

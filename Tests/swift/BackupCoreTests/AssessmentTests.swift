@@ -52,7 +52,7 @@ private struct Backup {
     mutating func stream(_ number: UInt32, _ runs: (UInt64, UInt64)...) {
         let replica = ReplicaID(number)
         let placement = QuorumPlacement(
-            epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2), ReplicaID(3)], substitutes: [])
+            epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2), ReplicaID(3)], hintReplicas: [])
         let creation = [
             event(1, .created(.hash(virtualRanges: 1))),
             event(1, .placed(Ownership(placement, QuorumPolicy()))),
@@ -72,10 +72,12 @@ private struct Backup {
         archive.pages.append(StoredPage(name: "p\(index)", bytes: 1, header: header))
     }
 
-    func assess(_ scope: RestoreScope = .cluster(hasMetadata: false), at moment: Sequencer? = nil)
+    func assess(
+        _ scope: RestoreScope = .cluster(hasMetadata: false), at recoveryPoint: Sequencer? = nil
+    )
         -> RestoreAssessment
     {
-        RestoreAssessment(archive, at: moment, scope: scope, listing: listing)
+        RestoreAssessment(archive, at: recoveryPoint, scope: scope, listing: listing)
     }
 }
 
@@ -189,8 +191,8 @@ private struct Backup {
         backup.stream(1, (0, 50))
         backup.stream(2, (0, 20), (25, 50))
         backup.stream(3, (0, 10), (15, 50))
-        for moment in [nil, at(40)] {
-            let assessment = backup.assess(at: moment)
+        for recoveryPoint in [nil, at(40)] {
+            let assessment = backup.assess(at: recoveryPoint)
             #expect(!assessment.isComplete && assessment.latestRestorable == at(20))
         }
         let skipping = Coverage(backup.archive, skipsGaps: true)

@@ -36,7 +36,7 @@ private struct StoringNodes {
     private var isEnding = false
     private var stored: [[GroupRun]] = [[], []]
     /// The node, a number, and how far the controller knows the group to be stored.
-    private var duties = [(node: Int, number: UInt64, stored: LogPosition)](
+    private var assignments = [(node: Int, number: UInt64, stored: LogPosition)](
         repeating: (0, 1, LogPosition()), count: 2)
     /// All that were told.
     private var gaps: [Set<UInt64>] = [[], []]
@@ -53,21 +53,21 @@ private struct StoringNodes {
         nodes = (0..<3).map { _ in Node(tap: ChangeTap(bounds: bounds)) }
     }
 
-    private func group(_ place: Int) -> GroupID { GroupID(UInt32(place + 1)) }
+    private func group(_ slot: Int) -> GroupID { GroupID(UInt32(slot + 1)) }
 
-    private func position(_ place: Int, _ index: Int) -> LogPosition {
+    private func position(_ slot: Int, _ index: Int) -> LogPosition {
         index == 0
             ? LogPosition()
-            : LogPosition(index: LogIndex(UInt64(index)), term: Term(logs[place][index - 1]))
+            : LogPosition(index: LogIndex(UInt64(index)), term: Term(logs[slot][index - 1]))
     }
 
-    private func run(_ place: Int, _ from: Int, _ through: Int, isSpan: Bool = false) -> GroupRun {
+    private func run(_ slot: Int, _ from: Int, _ through: Int, isSpan: Bool = false) -> GroupRun {
         var run = GroupRun(
-            group: group(place), before: position(place, from), through: LogIndex(UInt64(through)),
+            group: group(slot), before: position(slot, from), through: LogIndex(UInt64(through)),
             mark: at(UInt64(through)), isSpan: isSpan)
         for index in from + 1...through
-        where position(place, index).term != position(place, index - 1).term {
-            run.terms.append(position(place, index))
+        where position(slot, index).term != position(slot, index - 1).term {
+            run.terms.append(position(slot, index))
         }
         return run
     }
@@ -86,16 +86,16 @@ private struct StoringNodes {
     mutating func step() {
         now = now + .milliseconds(random.below(300))
         let node = Int(random.below(3))
-        let place = Int(random.below(2))
+        let index = Int(random.below(2))
         switch random.below(40) {
-        case 0..<12: write(place)
-        case 12..<24: apply(node, place, Int(random.below(6)))
+        case 0..<12: write(index)
+        case 12..<24: apply(node, index, Int(random.below(6)))
         case 24..<30: send(node)
         case 30..<33: relieve(node)
         case 33: settle(node)
         case 34: checkpoint(node)
-        case 35, 36: tell(node)
-        case 37: assign(place)
+        case 35, 36: notify(node)
+        case 37: assign(index)
         case 38 where random.chance(1, in: 4): restart(node, isClean: random.chance(1, in: 2))
         case 39 where random.chance(1, in: 6): isReachable.toggle()
         case 39 where random.chance(1, in: 6): now = now + .seconds(70)
@@ -103,19 +103,19 @@ private struct StoringNodes {
         }
     }
 
-    private mutating func write(_ place: Int) {
-        let term = logs[place].last ?? 1
-        logs[place].append(random.chance(1, in: 20) ? term + 1 : term)
+    private mutating func write(_ index: Int) {
+        let term = logs[index].last ?? 1
+        logs[index].append(random.chance(1, in: 20) ? term + 1 : term)
     }
 
-    private mutating func apply(_ node: Int, _ place: Int, _ count: Int) {
-        let from = nodes[node].applied[place]
-        let through = min(from + count, logs[place].count)
+    private mutating func apply(_ node: Int, _ index: Int, _ count: Int) {
+        let from = nodes[node].applied[index]
+        let through = min(from + count, logs[index].count)
         guard through > from else { return }
-        nodes[node].tap.hold(run(place, from, through), at: now) {
+        nodes[node].tap.hold(run(index, from, through), at: now) {
             $0.append(contentsOf: Self.changes(from, through))
         }
-        nodes[node].applied[place] = through
+        nodes[node].applied[index] = through
     }
 
     /// Begins to send, or ends it; then the answer may get lost.
@@ -141,16 +141,17 @@ private struct StoringNodes {
     private mutating func check(_ shipment: ChangeTap.Shipment) {
         for part in shipment.parts {
             var found: Set<UInt64> = []
-            func note(_ change: ChangeList.Change) { found.insert(change.sequencer.time) }
-            part.changes.forEach(note)
+            func record(_ change: ChangeList.Change) { found.insert(change.sequencer.time) }
+            part.changes.forEach(record)
             let wanted = Set(part.run.before.index.rawValue + 1...part.run.through.rawValue)
             if found != wanted { problems.append("\(part.run) has the changes \(found.sorted())") }
         }
     }
 
     private mutating func look(_ node: Int) {
-        for duty in nodes[node].tap.report("", at: now).duties where duty.gap != .none {
-            gaps[Int(duty.group.rawValue) - 1].insert(duty.gap.rawValue)
+        for assignment in nodes[node].tap.report("", at: now).assignments
+        where assignment.gap != .none {
+            gaps[Int(assignment.group.rawValue) - 1].insert(assignment.gap.rawValue)
         }
     }
 
@@ -181,20 +182,20 @@ private struct StoringNodes {
     }
 
     private mutating func checkpoint(_ node: Int) {
-        for place in Self.groups {
-            let applied = nodes[node].applied[place]
-            let needed = nodes[node].neededLog[group(place)]?.index.rawValue ?? 0
-            nodes[node].durable[place] = applied
-            nodes[node].released[place] = max(
-                nodes[node].released[place], min(applied, Int(needed)))
+        for index in Self.groups {
+            let applied = nodes[node].applied[index]
+            let needed = nodes[node].neededLog[group(index)]?.index.rawValue ?? 0
+            nodes[node].durable[index] = applied
+            nodes[node].released[index] = max(
+                nodes[node].released[index], min(applied, Int(needed)))
         }
     }
 
     /// The controller hears all of it, others some.
-    private mutating func tell(_ node: Int) {
+    private mutating func notify(_ node: Int) {
         for (group, position) in nodes[node].tap.progress {
-            let place = Int(group.rawValue) - 1
-            if position.isBehind(duties[place].stored) { duties[place].stored = position }
+            let index = Int(group.rawValue) - 1
+            if position.isBehind(assignments[index].stored) { assignments[index].stored = position }
             for other in nodes.indices where other != node && random.chance(2, in: 3) {
                 nodes[other].tap.didStore(group, through: position)
             }
@@ -203,24 +204,24 @@ private struct StoringNodes {
     }
 
     /// Gives the duty to somebody who has what is not stored, if there is one.
-    private mutating func assign(_ place: Int) {
+    private mutating func assign(_ index: Int) {
         let whole = nodes.indices.filter {
-            !nodes[$0].tap.report("", at: now).lacking.contains(group(place))
+            !nodes[$0].tap.report("", at: now).lacking.contains(group(index))
         }
         let able = whole.isEmpty ? Array(nodes.indices) : whole
-        duties[place].node = able[Int(random.below(UInt64(able.count)))]
-        duties[place].number += 1
+        assignments[index].node = able[Int(random.below(UInt64(able.count)))]
+        assignments[index].number += 1
         follow()
     }
 
     private mutating func follow() {
         for node in nodes.indices {
             nodes[node].tap.follow(
-                Self.groups.filter { duties[$0].node == node }.map { place in
-                    BackupDuty(
-                        group: group(place), number: duties[place].number,
-                        stored: duties[place].stored.index,
-                        storedTerm: duties[place].stored.term)
+                Self.groups.filter { assignments[$0].node == node }.map { index in
+                    UploadAssignment(
+                        group: group(index), number: assignments[index].number,
+                        stored: assignments[index].stored.index,
+                        storedTerm: assignments[index].stored.term)
                 })
             look(node)
         }
@@ -238,18 +239,18 @@ private struct StoringNodes {
             nodes[node].objects.map { number, runs in
                 ChangeTap.SpooledObject(number: number, bytes: 100, runs: runs)
             }, at: now)
-        for place in Self.groups {
-            let (durable, applied) = (nodes[node].durable[place], nodes[node].applied[place])
+        for index in Self.groups {
+            let (durable, applied) = (nodes[node].durable[index], nodes[node].applied[index])
             let found = durable + Int(random.below(UInt64(applied - durable + 1)))
-            let held = tap.end(of: group(place)).map { Int($0.index.rawValue) } ?? 0
-            let from = max(nodes[node].released[place], held)
+            let held = tap.end(of: group(index)).map { Int($0.index.rawValue) } ?? 0
+            let from = max(nodes[node].released[index], held)
             if from < found {
-                tap.hold(run(place, from, found, isSpan: true), at: now) {
+                tap.hold(run(index, from, found, isSpan: true), at: now) {
                     $0.append(contentsOf: Self.changes(from, found))
                 }
             }
-            tap.begin(group(place), at: position(place, found))
-            nodes[node].applied[place] = found
+            tap.begin(group(index), at: position(index, found))
+            nodes[node].applied[index] = found
         }
         for (group, position) in nodes[node].noted { tap.didStore(group, through: position) }
         nodes[node].tap = tap
@@ -262,7 +263,7 @@ private struct StoringNodes {
 
     /// Some entries, of which all nodes may have heard that they are stored.
     mutating func begin() {
-        for place in Self.groups { for _ in 0..<5 { write(place) } }
+        for index in Self.groups { for _ in 0..<5 { write(index) } }
         end()
     }
 
@@ -273,18 +274,18 @@ private struct StoringNodes {
         for round in 1...3_000 {
             now = now + .seconds(1)
             for node in nodes.indices {
-                for place in Self.groups { apply(node, place, 10) }
+                for index in Self.groups { apply(node, index, 10) }
                 send(node)
                 relieve(node)
                 settle(node)
-                tell(node)
+                notify(node)
             }
             let isDone = Self.groups.allSatisfy {
-                duties[$0].stored.index.rawValue == UInt64(logs[$0].count)
+                assignments[$0].stored.index.rawValue == UInt64(logs[$0].count)
             }
             if isDone { return }
             // As leaders do.
-            if round % 60 == 0 { for place in Self.groups { write(place) } }
+            if round % 60 == 0 { for index in Self.groups { write(index) } }
         }
         problems.append("not everything is stored in the end")
     }
@@ -292,23 +293,23 @@ private struct StoringNodes {
     /// Follows the stored runs of each group. Entries that none of them has: as many as there are holes.
     mutating func holes() -> Int {
         var count = 0
-        for place in Self.groups {
+        for index in Self.groups {
             var at = 0
-            while at < logs[place].count {
-                let end = position(place, at)
-                let next = stored[place].filter { $0.goesOn(from: end) }.map(\.through).max()
+            while at < logs[index].count {
+                let end = position(index, at)
+                let next = stored[index].filter { $0.goesOn(from: end) }.map(\.through).max()
                 if let next {
                     at = Int(next.rawValue)
                     continue
                 }
                 count += 1
-                let later = stored[place].map(\.before.index.rawValue).filter { $0 > UInt64(at) }
+                let later = stored[index].map(\.before.index.rawValue).filter { $0 > UInt64(at) }
                 guard let next = later.min() else {
-                    problems.append("nothing is stored behind \(at) of \(logs[place].count)")
+                    problems.append("nothing is stored behind \(at) of \(logs[index].count)")
                     break
                 }
                 // Pages behind a gap mend all that is missing before it.
-                if !gaps[place].contains(where: { $0 >= next }) {
+                if !gaps[index].contains(where: { $0 >= next }) {
                     problems.append("nobody told of a gap at \(next)")
                 }
                 at = Int(next)
@@ -375,7 +376,9 @@ private struct StoringNodes {
         tap.hold(run(0, 5), at: start) { _ in }
         var next = tap.nextToSend(at: start)
         #expect(next == nil)
-        tap.follow([BackupDuty(group: GroupID(1), number: 1, stored: .none, storedTerm: .none)])
+        tap.follow([
+            UploadAssignment(group: GroupID(1), number: 1, stored: .none, storedTerm: .none)
+        ])
         next = tap.nextToSend(at: start)
         let first = try #require(next)
         #expect(first.parts.map(\.run) == [run(0, 5)])
@@ -383,7 +386,7 @@ private struct StoringNodes {
         next = tap.nextToSend(at: start + .seconds(5))
         #expect(next == nil)
         tap.didSend(first, isStored: false, at: start + .seconds(5))
-        #expect(tap.report("", at: start + .seconds(5)).duties[0].lag == .seconds(5))
+        #expect(tap.report("", at: start + .seconds(5)).assignments[0].lag == .seconds(5))
         next = tap.nextToSend(at: start + .milliseconds(5_900))
         #expect(next == nil)
         next = tap.nextToSend(at: start + .seconds(6))
@@ -407,22 +410,24 @@ private struct StoringNodes {
         later.terms = [position(101, 9)]
         tap.hold(later, at: start) { _ in }
         tap.follow([
-            BackupDuty(group: GroupID(1), number: 1, stored: LogIndex(110), storedTerm: Term(1))
+            UploadAssignment(
+                group: GroupID(1), number: 1, stored: LogIndex(110), storedTerm: Term(1))
         ])
         let next = tap.nextToSend(at: start)
         let shipment = try #require(next)
         #expect(shipment.parts.map(\.run) == [later])
         tap.didSend(shipment, isStored: true, at: start)
         #expect(tap.progress.map(\.position) == [position(105, 9)])
-        #expect(tap.report("", at: start).duties[0].gap != .none)
+        #expect(tap.report("", at: start).assignments[0].gap != .none)
     }
 
     /// The last replica of a group takes its log with it, and with that where the keys went.
     @Test func theEndOfARemovedReplicaIsStored() throws {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
-        let duty = BackupDuty(group: GroupID(1), number: 1, stored: .none, storedTerm: .none)
+        let assignment = UploadAssignment(
+            group: GroupID(1), number: 1, stored: .none, storedTerm: .none)
         tap.hold(run(0, 5), at: start) { _ in }
-        tap.follow([duty])
+        tap.follow([assignment])
         tap.forget(GroupID(1))
         // The controller knows no such group any more.
         tap.follow([])

@@ -43,17 +43,17 @@ private struct Stored {
             StoredPage(name: "p\(archive.pages.count)", bytes: 100, header: header))
     }
 
-    func plan(_ moment: UInt64) throws(CoverageGap) -> RestorePlan {
-        try Coverage(archive).plan(table, at: at(moment))
+    func plan(_ time: UInt64) throws(CoverageGap) -> RestorePlan {
+        try Coverage(archive).plan(table, at: at(time))
     }
 
-    func ends(_ moment: UInt64) -> [Coverage.End] {
-        Coverage(archive).ends(of: table, before: at(moment))
+    func ends(_ time: UInt64) -> [Coverage.End] {
+        Coverage(archive).ends(of: table, before: at(time))
     }
 
-    func gap(_ moment: UInt64) -> CoverageGap? {
+    func gap(_ time: UInt64) -> CoverageGap? {
         do throws(CoverageGap) {
-            _ = try plan(moment)
+            _ = try plan(time)
             return nil
         } catch {
             return error
@@ -277,8 +277,8 @@ private func event(
         stored.run(1, 0, 10, [event(1, .created(.range), KeyRange(start: [], end: [5]))])
         stored.run(2, 0, 20, [event(1, .created(.range), KeyRange(start: [5], end: nil))])
         let plan = try Coverage(stored.archive).plan(table, at: nil)
-        #expect(plan.pieces.map(\.moment) == [at(10), at(20)])
-        #expect(plan.moments == at(10)...at(20))
+        #expect(plan.pieces.map(\.recoveryPoint) == [at(10), at(20)])
+        #expect(plan.recoveryPoints == at(10)...at(20))
     }
 }
 
@@ -293,12 +293,12 @@ private func event(
     }
 
     @Test func theMomentBeforeIsBelow() {
-        let moments = [
+        let recoveryPoints = [
             Sequencer(time: 5, counter: 2, node: NodeID(3)),
             Sequencer(time: 5, counter: 2, node: .none),
             Sequencer(time: 5, counter: 0, node: .none),
         ]
-        for moment in moments { #expect(moment.previous < moment) }
+        for recoveryPoint in recoveryPoints { #expect(recoveryPoint.previous < recoveryPoint) }
         #expect(Sequencer.zero.previous == .zero)
     }
 }
@@ -370,7 +370,9 @@ private func event(
     @Test func aMomentThatIsKeptStays() {
         var stored = stored()
         stored.page(1, 45)
-        stored.archive.kept = [PinnedRecoveryPoint(moment: at(15), note: "before the upgrade")]
+        stored.archive.kept = [
+            PinnedRecoveryPoint(recoveryPoint: at(15), note: "before the upgrade")
+        ]
         #expect(Coverage(stored.archive).surplus(before: at(49)) == ["p1", "p2"])
     }
 

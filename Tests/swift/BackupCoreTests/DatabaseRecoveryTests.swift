@@ -58,10 +58,11 @@ import Testing
             kind: kind)
     }
 
-    private func moments(of name: String = "_keys", at moment: Sequencer? = nil) throws
+    private func moments(of name: String = "_keys", at recoveryPoint: Sequencer? = nil) throws
         -> [Sequencer]
     {
-        try Coverage(archive).plan(restoring: table(name), at: moment).pieces.map(\.moment)
+        try Coverage(archive).plan(restoring: table(name), at: recoveryPoint).pieces.map(
+            \.recoveryPoint)
     }
 
     @Test mutating func pagesBeyondTheLogDoNotDateKeysApart() throws {
@@ -127,7 +128,7 @@ import Testing
         func points(until: Sequencer) throws -> [Sequencer] {
             let query = DeletionQuery(.flush, until: until, committed: committed(40))
             let points = try coverage.deletion(of: "_keys", query).precedingPoints
-            return try coverage.plan(TableID(7), at: points).pieces.map(\.moment)
+            return try coverage.plan(TableID(7), at: points).pieces.map(\.recoveryPoint)
         }
         #expect(coverage.deletions.map(\.sequencer) == [at(21), at(20)])
         #expect(try points(until: .highest) == [at(21).previous, at(31).previous])

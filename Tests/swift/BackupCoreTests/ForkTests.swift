@@ -73,15 +73,15 @@ private struct QuorumRecoveryPlan {
         var before = start
         while before < log.count - 1 {
             let through = min(max(first, before + 1 + Int(random.below(6))), log.count - 1)
-            let places = (before + 1)...through
+            let indexes = (before + 1)...through
             let run = GroupRun(
                 group: Self.group, before: position(before),
-                terms: places.filter { log[$0].term != log[$0 - 1].term }.map(position),
+                terms: indexes.filter { log[$0].term != log[$0 - 1].term }.map(position),
                 through: position(through).index,
                 mark: Self.at(Self.writes(log[...through]).max() ?? 0))
             let name = "c\(archive.sets.count)"
             archive.sets.append(
-                ChangeSet(name: name, runs: [run], parts: parts(name, Self.writes(log[places]))))
+                ChangeSet(name: name, runs: [run], parts: parts(name, Self.writes(log[indexes]))))
             before = through
         }
     }
@@ -105,7 +105,7 @@ private struct QuorumRecoveryPlan {
         let plan = try Coverage(archive).plan(Self.table, at: Self.at(time))
         let piece = plan.pieces[0]
         let changed = plan.changes.flatMap { contents[$0.name] ?? [] }.filter {
-            Self.at($0) > piece.floor && Self.at($0) <= piece.moment
+            Self.at($0) > piece.floor && Self.at($0) <= piece.recoveryPoint
         }
         return Set((contents[piece.page?.name ?? ""] ?? []) + changed).sorted()
     }

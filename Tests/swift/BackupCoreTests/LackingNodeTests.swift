@@ -21,8 +21,8 @@ import Testing
             mark: Sequencer(time: through, counter: 0, node: NodeID(1)))
     }
 
-    private func duty(stored index: UInt64) -> BackupDuty {
-        BackupDuty(
+    private func assignment(stored index: UInt64) -> UploadAssignment {
+        UploadAssignment(
             group: GroupID(1), number: 1, stored: position(index).index,
             storedTerm: position(index).term)
     }
@@ -31,7 +31,7 @@ import Testing
     private func lackingTap() -> ChangeTap {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
         tap.hold(run(10, 20), at: start) { _ in }
-        tap.follow([duty(stored: 20)])
+        tap.follow([assignment(stored: 20)])
         tap.hold(run(50, 60), at: start) { _ in }
         return tap
     }
@@ -47,14 +47,14 @@ import Testing
         let shipment = try #require(next)
         #expect(shipment.parts.map(\.run) == [run(50, 60)])
         tap.didSend(shipment, isStored: true, at: start + .seconds(1))
-        #expect(tap.report("", at: start + .seconds(1)).duties.map(\.gap) == [.none])
+        #expect(tap.report("", at: start + .seconds(1)).assignments.map(\.gap) == [.none])
     }
 
     @Test func aRunBehindAHoleDoesNotCountBecauseItSharesAnObjectWithAnotherGroup() throws {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 1 << 30, memoryBytes: 8 << 30))
-        var (otherRun, otherDuty) = (run(0, 5), duty(stored: 0))
+        var (otherRun, otherDuty) = (run(0, 5), assignment(stored: 0))
         (otherRun.group, otherDuty.group) = (GroupID(2), GroupID(2))
-        tap.follow([duty(stored: 20), otherDuty])
+        tap.follow([assignment(stored: 20), otherDuty])
         tap.hold(run(50, 60), at: start) { _ in }
         tap.hold(otherRun, at: start) { _ in }
         var next = tap.nextToSpool(
@@ -85,21 +85,21 @@ import Testing
     /// switched off meanwhile, and copies from before lead nowhere.
     @Test func whereNothingIsKnownToBeStoredAllBeforeIsMissing() throws {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
-        tap.follow([duty(stored: 0)])
+        tap.follow([assignment(stored: 0)])
         tap.hold(run(10, 20), at: start) { _ in }
-        #expect(tap.report("", at: start).duties.map(\.gap) == [LogIndex(10)])
+        #expect(tap.report("", at: start).assignments.map(\.gap) == [LogIndex(10)])
         var next = tap.nextToSend(at: start)
         #expect(next == nil)
         next = tap.nextToSend(at: start + .seconds(5))
         let shipment = try #require(next)
         tap.didSend(shipment, isStored: true, at: start + .seconds(5))
-        #expect(tap.report("", at: start).duties.map(\.gap) == [LogIndex(10)])
+        #expect(tap.report("", at: start).assignments.map(\.gap) == [LogIndex(10)])
     }
 
     @Test func theFirstChangesAfterAnUpgradeAreSentAtOnce() {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
         tap.beginFirstCapture(GroupID(1), at: position(10))
-        tap.follow([duty(stored: 0)])
+        tap.follow([assignment(stored: 0)])
         tap.hold(run(10, 20), at: start) { _ in }
         let next = tap.nextToSend(at: start)
         #expect(next?.parts.map(\.run) == [run(10, 20)])
@@ -116,10 +116,10 @@ import Testing
     /// The controller knows of a new group before its first entry is applied.
     @Test func aDutyHoldsThatCameBeforeTheFirstEntry() {
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 8 << 30))
-        tap.follow([duty(stored: 0)])
+        tap.follow([assignment(stored: 0)])
         tap.hold(run(0, 3), at: start) { _ in }
         let next = tap.nextToSend(at: start)
         #expect(next?.parts.map(\.run) == [run(0, 3)])
-        #expect(tap.report("", at: start).duties.map(\.gap) == [.none])
+        #expect(tap.report("", at: start).assignments.map(\.gap) == [.none])
     }
 }

@@ -31,12 +31,12 @@ import Testing
         _ = archive.recordTables([Self.table(2, "a")], at: Self.moment(900))
         #expect(archive.tables(at: Self.moment(260)).map(\.id) == [TableID(1)])
         archive.sets = [Self.creation(of: 2, at: 250)]
-        archive.noteCreations()
+        archive.recordCreations()
         #expect(archive.tables(at: Self.moment(240)).map(\.id) == [TableID(1)])
         #expect(archive.tables(at: Self.moment(260)).map(\.id) == [TableID(2)])
         // Another name is not as old as the table.
         _ = archive.recordTables([Self.table(2, "b")], at: Self.moment(950))
-        archive.noteCreations()
+        archive.recordCreations()
         #expect(archive.tables(at: Self.moment(940)).map(\.name) == ["a"])
     }
 

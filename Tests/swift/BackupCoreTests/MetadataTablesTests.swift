@@ -20,10 +20,11 @@ import Testing
         var archive = Archive()
         _ = archive.recordTables([a], at: Sequencer(endOf: 100))
         _ = archive.recordTables([a, b], at: Sequencer(endOf: 200))
-        let moment = at.map { Sequencer(endOf: $0) }
+        let recoveryPoint = at.map { Sequencer(endOf: $0) }
         archive.adopt(
-            MetadataTables(tables, nextID: TableID(next), asOf: Sequencer(endOf: asOf)), at: moment)
-        return archive.tables(at: moment)
+            MetadataTables(tables, nextID: TableID(next), asOf: Sequencer(endOf: asOf)),
+            at: recoveryPoint)
+        return archive.tables(at: recoveryPoint)
     }
 
     private let a = table(1, "a")

@@ -17,10 +17,10 @@ import Testing
             .activated(from: .none, floor: .zero), .dropped, .adopted, .flushed,
             .created(.hash(virtualRanges: 8, by: .slot)),
         ]
-        let events = kinds.enumerated().map { place, kind in
+        let events = kinds.enumerated().map { index, kind in
             RangeEvent(
-                index: LogIndex(UInt64(place) + 5), sequencer: at(9), table: TableID(4),
-                range: place == 0 ? .all : range, kind: kind)
+                index: LogIndex(UInt64(index) + 5), sequencer: at(9), table: TableID(4),
+                range: index == 0 ? .all : range, kind: kind)
         }
         let run = GroupRun(
             group: GroupID(1), before: LogPosition(index: LogIndex(4), term: Term(1)),
@@ -44,7 +44,7 @@ import Testing
             TableEntry(table: table, since: at(1), until: at(8)),
             TableEntry(table: table, since: at(8)),
         ]
-        archive.kept = [PinnedRecoveryPoint(moment: at(7), note: "before the upgrade")]
+        archive.kept = [PinnedRecoveryPoint(recoveryPoint: at(7), note: "before the upgrade")]
         return archive
     }
 

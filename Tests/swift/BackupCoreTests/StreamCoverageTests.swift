@@ -14,17 +14,17 @@ private func ids(_ numbers: UInt32...) -> [ReplicaID] { numbers.map { ReplicaID(
 /// Table 7 with two virtual ranges, to which the same happens. An entry's index is its time.
 private struct Streams {
     static let partitioning = Partitioning.hash(virtualRanges: 2)
-    static let first = QuorumPlacement(epoch: Epoch(1), owners: ids(1, 2, 3), substitutes: [])
+    static let first = QuorumPlacement(epoch: Epoch(1), owners: ids(1, 2, 3), hintReplicas: [])
 
     var archive = Archive()
-    let terms: QuorumPolicy
+    let policy: QuorumPolicy
     let table: Table
 
-    init(_ terms: QuorumPolicy = QuorumPolicy()) {
-        self.terms = terms
+    init(_ policy: QuorumPolicy = QuorumPolicy()) {
+        self.policy = policy
         table = Table(
             id: TableID(7), name: "t", partitioning: Self.partitioning, engine: .lsm, replicas: 3,
-            state: .active, quorum: terms)
+            state: .active, quorum: policy)
         archive.tables = [TableEntry(table: table, since: .zero)]
     }
 
@@ -39,7 +39,7 @@ private struct Streams {
     ) {
         var events: [RangeEvent] = []
         for (time, placement) in placed.sorted(by: { $0.key < $1.key }) {
-            var kinds = [RangeEvent.Kind.placed(Ownership(placement, terms))]
+            var kinds = [RangeEvent.Kind.placed(Ownership(placement, policy))]
             if isNew, events.isEmpty { kinds.insert(.created(Self.partitioning), at: 0) }
             for kind in kinds {
                 events += Self.partitioning.virtualRanges.map { range in
@@ -58,13 +58,13 @@ private struct Streams {
 
     mutating func page(_ number: UInt32, _ index: UInt64) {
         let replica = ReplicaID(number)
-        for (place, range) in Self.partitioning.virtualRanges.enumerated() {
+        for (slot, range) in Self.partitioning.virtualRanges.enumerated() {
             let header = PageHeader(
                 table: TableID(streamOf: replica), partitioning: Self.partitioning,
                 range: StreamKey.range(table.id, range), group: GroupID(streamOf: replica),
                 position: position(index), floor: at(index), records: 0, digest: 0,
-                ownership: Ownership(Self.first, terms))
-            let name = "\(place == 0 ? "p" : "q")\(number)-\(index)"
+                ownership: Ownership(Self.first, policy))
+            let name = "\(slot == 0 ? "p" : "q")\(number)-\(index)"
             archive.pages.append(StoredPage(name: name, bytes: 100, header: header))
         }
     }
@@ -131,7 +131,7 @@ private struct Streams {
         for number in UInt32(3)...1_002 {
             let time = UInt64(number) * 10
             let placement = QuorumPlacement(
-                epoch: Epoch(.init(number)), owners: ids(1, 2, number), substitutes: [])
+                epoch: Epoch(.init(number)), owners: ids(1, 2, number), hintReplicas: [])
             placements[time] = placement
             streams.run(number, time - 1, time + 9, [time: placement])
         }
@@ -237,10 +237,10 @@ private struct Streams {
             var streams = Streams()
             streams.archive.tables[0].since = at(40)
             let placement = QuorumPlacement(
-                epoch: Epoch(epoch), owners: ids(1, 2, 3), substitutes: [])
+                epoch: Epoch(epoch), owners: ids(1, 2, 3), hintReplicas: [])
             streams.run(1, 0, 90, [5: placement])
             streams.run(4, 0, 90, [60: placement.filling(ReplicaID(4), for: ReplicaID(3))])
-            streams.archive.noteCreations()
+            streams.archive.recordCreations()
             #expect(streams.archive.tables[0].since == at(since))
         }
     }
@@ -252,7 +252,7 @@ private struct Streams {
         #expect(streams.archive.tables(at: nil) == [streams.table])
         streams.archive.tables = []
         let found = streams.archive.tables(at: nil)
-        #expect(found.map(\.name) == ["recovered-7"] && found.first?.quorum == streams.terms)
+        #expect(found.map(\.name) == ["recovered-7"] && found.first?.quorum == streams.policy)
         var writer = ByteWriter()
         streams.archive.encode(into: &writer)
         let read = try ByteReader.decode(writer.take()) { (reader) throws(DatabaseError) in

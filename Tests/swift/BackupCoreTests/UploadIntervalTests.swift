@@ -13,7 +13,7 @@ import Testing
         let group = GroupID(1)
         var tap = ChangeTap(bounds: ChangeTap.Bounds(spoolBytes: 0, memoryBytes: 1 << 30))
         tap.follow(
-            [BackupDuty(group: group, number: 1, stored: .none, storedTerm: .none)],
+            [UploadAssignment(group: group, number: 1, stored: .none, storedTerm: .none)],
             interval: interval)
         return (UInt64(1)...60).filter { second in
             let now = Instant.origin + .seconds(100 + second)

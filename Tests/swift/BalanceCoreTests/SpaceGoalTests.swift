@@ -215,7 +215,7 @@ import Testing
         let planner = model.balancer.planner(onRequest: model.snapshot)
         let layout = planner.layout(for: .cost)
         #expect(!layout.accepts(0, bytes: 0) && layout.accepts(1, bytes: gibibyte))
-        #expect(layout.groups[0].facts.room == 0)
+        #expect(layout.groups[0].facts.freeSpace == 0)
         #expect(planner.objection(to: .merge(.zero, from: GroupID(2), to: GroupID(1))) != nil)
 
         // A node with the weight 0 is emptied all the same.

@@ -28,8 +28,8 @@ struct AvailabilityTests {
 
     @Test(arguments: [true, false]) func aSnapshotExcusesOnlyTheWritesThatWaitForIt(isValid: Bool) {
         let s = Script()
-        s.history.faults.noteVoterSnapshot(at: .origin + .milliseconds(1), isAwaited: true)
-        s.history.faults.noteVoterSnapshot(at: .origin + .milliseconds(2), isAwaited: isValid)
+        s.history.faults.recordVoterSnapshot(at: .origin + .milliseconds(1), isAwaited: true)
+        s.history.faults.recordVoterSnapshot(at: .origin + .milliseconds(2), isAwaited: isValid)
         s.add(2...3, Records.put(s.x, "1", acks: "all"), .unknown)
         #expect(s.isAvailable == isValid)
     }
@@ -37,7 +37,7 @@ struct AvailabilityTests {
     @Test(arguments: [("all", 400, true), ("all", 100, false), ("majority", 400, false)])
     func aVotersSnapshotExcusesRefusalsOfAcksAll(acks: String, at: UInt64, isValid: Bool) {
         let s = Script()
-        s.history.faults.noteVoterSnapshot(at: .origin + .milliseconds(at), isAwaited: false)
+        s.history.faults.recordVoterSnapshot(at: .origin + .milliseconds(at), isAwaited: false)
         s.add(450...451, Records.put(s.x, "1", acks: acks), .error(code: "TRYAGAIN"))
         #expect(s.isAvailable == isValid)
     }

@@ -16,7 +16,7 @@ import Testing
         options.raisesLevels = true
         options.settings.groupsInitial = 2
         let cluster = ClusterSimulation(seed: 7, options)
-        cluster.run(for: .seconds(30)) { cluster.controller?.level == .highest }
+        cluster.run(for: .seconds(30)) { cluster.controller?.formatVersion == .highest }
         cluster.operate(1, .configure(name: "repair", value: "off"))
         for (id, name) in [(7, "orders"), (8, "users")] as [(UInt32, String)] {
             var table = Table(
@@ -24,7 +24,7 @@ import Testing
                 state: .active)
             table.colocation = Colocation(set: 1)
             var request = RestoreRequest(
-                records: ArchivedRecords(cluster: 5, table: table.id, moment: .zero),
+                records: ArchivedRecords(cluster: 5, table: table.id, recoveryPoint: .zero),
                 source: table, name: name, keepsID: true)
             request.setMembers = ["orders", "users"]
             request.setBytes = isTooLarge ? 1 << 50 : 1_000

@@ -9,7 +9,7 @@ import Testing
 @testable import ControllerCore
 
 @Suite struct EventChangesTests {
-    private static let moment: UInt64 = 100
+    private static let time: UInt64 = 100
 
     private func told(
         _ at: UInt64, _ text: String, nodes: [UInt32] = [], group: UInt32 = 0, shard: UInt32 = 0
@@ -23,7 +23,7 @@ import Testing
     }
 
     private func net(_ decisions: Decision...) -> [EventChanges.Thing: String] {
-        EventChanges(decisions, since: Self.moment).net.mapValues { "\($0.then)>\($0.now)" }
+        EventChanges(decisions, since: Self.time).net.mapValues { "\($0.then)>\($0.now)" }
     }
 
     private func cut(_ at: UInt64, _ key: String, upper: UInt32, group: UInt32 = 1) -> Decision {
@@ -65,7 +65,7 @@ import Testing
             told(90, "acts in term 6: c2"),
             told(101, "split.rate is 900 now, was 700: set by the operator"),
         ]
-        let changes = EventChanges(DatedEvents(log, [], now: 1_000).decisions, since: Self.moment)
+        let changes = EventChanges(DatedEvents(log, [], now: 1_000).decisions, since: Self.time)
         #expect(changes.net[.setting("split.rate")]?.then == "700")
     }
 
@@ -164,7 +164,7 @@ import Testing
                 command(104, "table.drop", #"{"name":"gone"}"#),
                 command(105, "table.drop", #"{"name":"never"}"#, "refused"),
             ], [told(106, "operation 7 is done: table back is there: 5 records")],
-            since: Self.moment, isWhole: isWhole
+            since: Self.time, isWhole: isWhole
         ).changes
         #expect(Set(changes.keys) == ["old", "lax", #"a"b\"#, "gone", "back"])
         #expect(changes.filter { $0.value.wasThere == true }.keys.sorted() == ["gone", "old"])

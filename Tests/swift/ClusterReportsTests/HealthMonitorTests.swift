@@ -53,7 +53,7 @@ import Testing
         options.raisesLevels = true
         let cluster = ClusterSimulation(seed: 1, options)
         cluster.run(for: .seconds(6))
-        cluster.run(for: .seconds(30)) { cluster.controller?.level == .highest }
+        cluster.run(for: .seconds(30)) { cluster.controller?.formatVersion == .highest }
         cluster.stop(node: 0)
         cluster.run(for: .seconds(7))
         #expect(try cluster.findings(.nodeDown).first?.advice.contains("stopped cleanly") == true)
@@ -73,7 +73,7 @@ import Testing
         for node in 0...1 { cluster.crash(node: node) }
         cluster.run(for: .seconds(10))
         let own = ControllerView(
-            name: "c1", rpc: "0.0.0.0:7400", admin: "", acting: true, term: 1, role: "leader",
+            name: "c1", rpc: "0.0.0.0:7400", admin: "", isActive: true, term: 1, role: "leader",
             reachable: true, lag: 0, state: "member")
         #expect(try cluster.findings(.hostDown) { $0.controllers = [own] }.count == count)
     }
@@ -93,7 +93,7 @@ import Testing
         state: String, isReachable: Bool, rpc: String, count: Int
     ) throws {
         let own = ControllerView(
-            name: "c1", rpc: "10.0.0.1:1", admin: "", acting: true, term: 1, role: "leader",
+            name: "c1", rpc: "10.0.0.1:1", admin: "", isActive: true, term: 1, role: "leader",
             reachable: true, lag: 0, state: "member")
         var other = own
         (other.name, other.state, other.reachable, other.rpc) = ("c2", state, isReachable, rpc)

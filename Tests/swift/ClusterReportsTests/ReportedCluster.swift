@@ -23,7 +23,7 @@ extension ClusterSimulation {
 
     func create(_ name: String, replicas: UInt8 = 3, splitPoints: [Bytes] = []) {
         request(
-            UInt64(answers.count + 1),
+            UInt64(responses.count + 1),
             .create(
                 name: name, partitioning: .range, engine: .lsm, replicas: replicas,
                 splitPoints: splitPoints, ifMissing: false))

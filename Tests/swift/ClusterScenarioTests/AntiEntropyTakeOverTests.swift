@@ -49,7 +49,8 @@ import Testing
             API.CreateTable(
                 name: "t", partitioning: "HASH", virtualRanges: 2, consistency: "quorum"))
         try cluster.waitUntilSettled()
-        let group = try #require(cluster.core?.groups.elements.first { !$0.record.isLed }).record
+        let group = try #require(cluster.core?.groups.elements.first { !$0.record.isRaftGroup })
+            .record
         let owners = group.placements.compactMap { cluster.node($0.node) }
 
         owners[0].damage(group.id)

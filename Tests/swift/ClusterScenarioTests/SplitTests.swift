@@ -54,7 +54,7 @@ import Testing
             // From here until the target's activation, no group serves the shard.
             try cluster.wait("the fence") {
                 let state = cluster.simulation.replicaInvariants.state(of: GroupID(source.group))
-                return state?.holdings.contains { !$0.isServing } == true
+                return state?.inventories.contains { !$0.isServing } == true
             }
         }
         try #require(split.step == step)

@@ -21,7 +21,7 @@ import Testing
         configuration.controllerOptions.initialFormat = format
         let cluster = SimulatedCluster(configuration)
         for controller in cluster.controllers { controller.start() }
-        try cluster.wait("the format version") { cluster.core?.level == format }
+        try cluster.wait("the format version") { cluster.core?.formatVersion == format }
         return cluster
     }
 
@@ -91,9 +91,9 @@ import Testing
         let cluster = try controllersOnly(3, format: format)
         defer { cluster.shutDown() }
         try cluster.run(for: .seconds(4))
-        #expect(cluster.core?.rise.admitted == format)
+        #expect(cluster.core?.formatUpgrade.admitted == format)
         try cluster.admin(API.SetSetting(name: "upgrade.hold", value: "off"))
-        try cluster.wait("the upgrade") { cluster.core?.level == .highest }
+        try cluster.wait("the upgrade") { cluster.core?.formatVersion == .highest }
     }
 
     @Test func crashAtKillPointLosesResponseButNotOperation() throws {

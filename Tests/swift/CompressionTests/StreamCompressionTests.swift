@@ -18,10 +18,10 @@ import Testing
         var plain: Bytes = []
         for start in stride(from: 0, to: packed.count, by: pieceBytes) {
             let piece = Bytes(packed[start..<min(start + pieceBytes, packed.count)])
-            var place = 0
-            while place < piece.count || unpacker.hasMore {
+            var index = 0
+            while index < piece.count || unpacker.hasMore {
                 let before = plain.count
-                try unpacker.unpack(piece, from: &place, into: &plain)
+                try unpacker.unpack(piece, from: &index, into: &plain)
                 #expect(plain.count - before <= unpackedPieceBytes)
             }
         }

@@ -12,15 +12,15 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
 }
 
 @Suite struct APIStateTests {
-    private func bench(_ level: FormatVersion = .sixth) throws -> ControllerBench {
+    private func bench(_ formatVersion: FormatVersion = .sixth) throws -> ControllerBench {
         let bench = try ControllerBench()
-        bench.controller.rise = FormatUpgrade(level: level)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         return bench
     }
 
     private func refusal(_ change: APIChange, _ bench: ControllerBench) -> ErrorCode? {
         let effects = bench.step(.operationRequest(RequestID(1), .api(change)))
-        for case .operationAnswer(_, .failure(let error)) in effects { return error.code }
+        for case .operationResponse(_, .failure(let error)) in effects { return error.code }
         return nil
     }
 
@@ -69,7 +69,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
     @Test func aReservationIsNotConfirmedBeforeItIsDurable() throws {
         func answers(_ effects: [ControllerEffect]) -> [Bool] {
             effects.compactMap {
-                guard case .operationAnswer(_, let result) = $0 else { return nil }
+                guard case .operationResponse(_, let result) = $0 else { return nil }
                 return (try? result.get()) != nil
             }
         }

@@ -45,8 +45,8 @@ import Testing
         simulation.request(2, ControllerSimulationTests.create("three"))
         simulation.request(3, ControllerSimulationTests.create("five", replicas: 5))
         simulation.run(for: .seconds(2))
-        #expect(simulation.answers[RequestID(2)] == [nil])
-        #expect(simulation.answers[RequestID(3)] == [nil])
+        #expect(simulation.responses[RequestID(2)] == [nil])
+        #expect(simulation.responses[RequestID(3)] == [nil])
         #expect(sizes(simulation) == [2, 2, 2, 2])
         #expect(simulation.store.durable.groups.map(\.wanted) == [3, 3, 5, 5])
         // Nobody is there to take the others: said once a minute, not more.
@@ -119,13 +119,13 @@ import Testing
     @Test func cancelsAtEveryMoment() {
         // The last moment is the short one in which the group takes the replica in.
         let moments = Array(0..<40) + stride(from: UInt64(40), to: 1_500, by: 20) + [2_000]
-        let seen = EveryMoment.cancel(at: moments, settling: .seconds(8)) { moment in
+        let seen = EveryMoment.cancel(at: moments, settling: .seconds(8)) { time in
             let simulation = short(seed: 5, nodes: 2, spares: 1, repair: "off")
             simulation.start(node: 2)
             simulation.run(for: .seconds(1))
             simulation.operate(1, .addReplica(GroupID(1), on: nil))
-            simulation.run(for: .milliseconds(moment)) {
-                moment == 2_000
+            simulation.run(for: .milliseconds(time)) {
+                time == 2_000
                     && simulation.controller?.operations.last?.record.step == .swapping
             }
             return simulation

@@ -143,15 +143,15 @@ private struct Sample {
     }
 
     @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
-    func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(level: FormatVersion) throws {
+    func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(formatVersion: FormatVersion) throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: level)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         bench.step(.connectionClosed(ConnectionID(1)))
         let entry = try #require(
             bench.store.durable.decisions.last {
                 if case .nodeSuspect("node-1", _) = $0.event { true } else { false }
             })
-        #expect((entry.storedEvent != nil) == (level == .sixth))
+        #expect((entry.storedEvent != nil) == (formatVersion == .sixth))
     }
 }
 

@@ -23,8 +23,8 @@ import Testing
             $0.settings.nominationTimeout = .seconds(2)
         }
         self.simulation = simulation
-        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
-        try #require(simulation.controller?.level == .highest)
+        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
+        try #require(simulation.controller?.formatVersion == .highest)
     }
 
     private var shards: [Shard] {
@@ -44,10 +44,10 @@ import Testing
     }
 
     private func ask(_ request: OperationRequest) throws {
-        let number = UInt64(100 + simulation.operationAnswers.count)
+        let number = UInt64(100 + simulation.operationResponses.count)
         simulation.operate(number, request)
         simulation.run(for: .seconds(4))
-        _ = try #require(simulation.operationAnswers[RequestID(number)]).get()
+        _ = try #require(simulation.operationResponses[RequestID(number)]).get()
     }
 
     private func split(at key: String) throws {
@@ -58,7 +58,7 @@ import Testing
     private func pass(minutes: Int) {
         for _ in 0..<minutes / 10 {
             simulation.clockOrigin += 598_000
-            simulation.tellClock()
+            simulation.sendClock()
             simulation.run(for: .seconds(2))
         }
     }
@@ -176,7 +176,7 @@ import Testing
 
     @Test func theOriginIsNotStoredBelowFormatVersionSeven() throws {
         let older = HotShardTests.cluster(seed: 92, .even(40, rate: 100))
-        older.controller?.rise = FormatUpgrade(level: .sixth)
+        older.controller?.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         older.run(for: .seconds(45))
         let history = try #require(older.store.durable.histories.first { $0.isCut })
         #expect(!history.isCutAutomatically && history.home == .none)

@@ -17,7 +17,7 @@ import Testing
             $0.raisesLevels = true
         }
         self.simulation = simulation
-        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
+        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         simulation.request(1_001, ControllerSimulationTests.create("u"))
         simulation.run(for: .seconds(1))
         try #require(ask(.move(try shard("u").id, to: .group(try shard("t").group))) == nil)
@@ -28,10 +28,10 @@ import Testing
 
     /// Returns the refusal, if any.
     @discardableResult private func ask(_ request: OperationRequest) -> String? {
-        let number = UInt64(100 + simulation.operationAnswers.count)
+        let number = UInt64(100 + simulation.operationResponses.count)
         simulation.operate(number, request)
         simulation.run(for: .seconds(4))
-        return switch simulation.operationAnswers[RequestID(number)] {
+        return switch simulation.operationResponses[RequestID(number)] {
         case .success: nil
         case .failure(let error): error.message
         case nil: "no answer"

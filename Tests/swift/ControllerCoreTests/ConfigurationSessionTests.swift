@@ -92,7 +92,7 @@ private struct DrawnValue {
 
     /// Why it was refused, nil for done; nil when there is no answer.
     private func answer(_ effects: [ControllerEffect], _ request: RequestID) -> DatabaseError?? {
-        for case .operationAnswer(request, let result) in effects {
+        for case .operationResponse(request, let result) in effects {
             switch result {
             case .success: return .some(nil)
             case .failure(let error): return error

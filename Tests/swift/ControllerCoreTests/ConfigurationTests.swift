@@ -16,7 +16,7 @@ import Testing
         bench.controller.nodes.update(NodeID(3)) { $0.isHeld = true }
         bench.step(.clock(1_800_000_000_000))
         for node in [1, 2, 3] as [UInt32] {
-            bench.controller.nodes.update(NodeID(node)) { $0.levels = .own() }
+            bench.controller.nodes.update(NodeID(node)) { $0.formatVersions = .own() }
         }
         bench.holdsStores = true
         let requests: [OperationRequest] = [
@@ -32,7 +32,7 @@ import Testing
 
     private func answered(_ effects: [ControllerEffect]) -> [UInt64] {
         effects.compactMap {
-            if case .operationAnswer(let request, _) = $0 { request.number } else { nil }
+            if case .operationResponse(let request, _) = $0 { request.number } else { nil }
         }
     }
 
@@ -129,7 +129,7 @@ import Testing
         #expect(value(simulation, "repair")?.isDefault == true)
         for number in 1...4 as ClosedRange<UInt64> {
             #expect(
-                (try? simulation.operationAnswers[RequestID(number)]?.get()) == OperationID.none)
+                (try? simulation.operationResponses[RequestID(number)]?.get()) == OperationID.none)
         }
         #expect(
             simulation.store.events.contains(
@@ -194,7 +194,7 @@ import Testing
         let count = simulation.store.durable.decisions.count
         simulation.operate(7, .configure(name: "split.bytes", value: "1024MiB"))
         simulation.run(for: .seconds(1))
-        #expect((try? simulation.operationAnswers[RequestID(7)]?.get()) == OperationID.none)
+        #expect((try? simulation.operationResponses[RequestID(7)]?.get()) == OperationID.none)
         #expect(simulation.store.durable.decisions.count == count + 1, "the refusal alone")
     }
 

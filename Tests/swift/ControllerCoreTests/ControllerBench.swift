@@ -182,7 +182,7 @@ extension [ControllerEffect] {
 
     var answers: [DatabaseError?] {
         compactMap { effect -> DatabaseError?? in
-            if case .answer(_, let error) = effect { .some(error) } else { nil }
+            if case .response(_, let error) = effect { .some(error) } else { nil }
         }
     }
 

@@ -31,26 +31,26 @@ import ValueCore
         let present = simulation.nodes.map(\.id)
         #expect(state.retired.allSatisfy { !present.contains($0.node) }, comment)
         for record in state.groups {
-            if record.group.isLed {
+            if record.group.isRaftGroup {
                 let members = simulation.fleet.groups[record.group.id]
                 #expect(members?.learners.count == 0, comment)
                 #expect(
                     members?.voters.map(\.replica).sorted()
                         == record.group.placements.map(\.replica), comment)
             }
-            for placement in record.places {
+            for placement in record.members {
                 let host = simulation.nodes.first { $0.id == placement.node }
                 #expect(
                     host?.holds(placement.replica) == true,
                     comment)
             }
         }
-        let placed = state.groups.reduce(0) { $0 + $1.places.count }
+        let placed = state.groups.reduce(0) { $0 + $1.members.count }
         #expect(simulation.nodes.reduce(0) { $0 + $1.replicas.count } == placed, comment)
         #expect(state.former == [], comment)
         #expect(simulation.shardDifferences == [], comment)
         #expect(simulation.ownerDifferences == [], comment)
-        for record in state.groups where record.group.isLed {
+        for record in state.groups where record.group.isRaftGroup {
             let leader = simulation.leader(of: record.group.id)
             #expect(leader != nil, comment)
             #expect(simulation.follower.leader(of: record.group.id)?.node == leader, comment)
@@ -106,15 +106,15 @@ import ValueCore
         simulation.request(6, Self.create("b", engine: .btree))
         simulation.request(7, .drop(name: "none"))
         simulation.run(for: .seconds(3))
-        #expect(simulation.answers[RequestID(1)] == [nil])
-        #expect(simulation.answers[RequestID(2)] == [nil])
-        #expect(simulation.answers[RequestID(3)]?.first??.code == .tableExists)
-        #expect(simulation.answers[RequestID(4)] == [nil])
+        #expect(simulation.responses[RequestID(1)] == [nil])
+        #expect(simulation.responses[RequestID(2)] == [nil])
+        #expect(simulation.responses[RequestID(3)]?.first??.code == .tableExists)
+        #expect(simulation.responses[RequestID(4)] == [nil])
         #expect(
-            simulation.answers[RequestID(5)]?.first??.message
+            simulation.responses[RequestID(5)]?.first??.message
                 == "a group of 5 replicas needs 5 live nodes that are not spares, found 3")
-        #expect(simulation.answers[RequestID(6)] == [nil])
-        #expect(simulation.answers[RequestID(7)]?.first??.code == .tableNotFound)
+        #expect(simulation.responses[RequestID(6)] == [nil])
+        #expect(simulation.responses[RequestID(7)]?.first??.code == .tableNotFound)
         let state = simulation.store.durable
         #expect(state.shards.count == 3 + 64 + 1)
         #expect(state.groups.count { $0.group.engine == .btree } == 2)
@@ -128,8 +128,8 @@ import ValueCore
         simulation.request(8, .drop(name: "h"))
         simulation.request(9, Self.create("h"))
         simulation.run(for: .seconds(2))
-        #expect(simulation.answers[RequestID(8)] == [nil])
-        #expect(simulation.answers[RequestID(9)] == [nil])
+        #expect(simulation.responses[RequestID(8)] == [nil])
+        #expect(simulation.responses[RequestID(9)] == [nil])
         #expect(simulation.store.durable.shards.count == 5)
         Self.expectConverged(simulation, "after the drop")
     }
@@ -249,9 +249,9 @@ import ValueCore
         simulation.run(for: .seconds(20))
         simulation.request(9_999, Self.create("last", .hash(virtualRanges: 8)))
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(9_999)] == [nil], "seed \(seed)")
+        #expect(simulation.responses[RequestID(9_999)] == [nil], "seed \(seed)")
         Self.expectConverged(simulation, "seed \(seed)")
-        #expect(simulation.answers.values.allSatisfy { $0.count == 1 }, "seed \(seed)")
+        #expect(simulation.responses.values.allSatisfy { $0.count == 1 }, "seed \(seed)")
     }
 
     @Test func theSameSeedGivesTheSameRun() {
@@ -270,12 +270,12 @@ import ValueCore
 extension ClusterSimulation {
     /// Where there is a table of names, every other table has its own, and no table that is gone.
     fileprivate func expectClaims(of tables: [Table], _ comment: Comment) {
-        guard tables.contains(where: { $0.name == Table.ofNames }) else { return }
+        guard tables.contains(where: { $0.name == Table.keyspace }) else { return }
         let claimed = names.filter { $0.value.kind == .table }
         #expect(
-            claimed.keys.sorted() == tables.map(\.name).filter { $0 != Table.ofNames }.sorted(),
+            claimed.keys.sorted() == tables.map(\.name).filter { $0 != Table.keyspace }.sorted(),
             comment)
-        for table in tables where table.name != Table.ofNames {
+        for table in tables where table.name != Table.keyspace {
             #expect(claimed[table.name]?.content == Self.claim(table.id), comment)
         }
     }

@@ -28,7 +28,7 @@ import Testing
 
     @Test func belowLevelSixACheckIsOnlyText() throws {
         let bench = try ControllerBench()
-        try #require(bench.controller.level < .sixth)
+        try #require(bench.controller.formatVersion < .sixth)
         var effects = ControllerEffects()
         bench.controller.decide("balanced", check: check, now: bench.now, into: &effects)
         bench.step(.tick)

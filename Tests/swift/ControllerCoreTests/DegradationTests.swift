@@ -187,7 +187,7 @@ import Testing
         }
         // One bad report starts the while anew, and the illness goes on.
         beatAll(bench, leader: 2, term: 2)
-        let since = bench.controller.nodes[NodeID(1)]?.illness?.since
+        let since = bench.controller.nodes[NodeID(1)]?.degradation?.since
         #expect(since.map { $0 < bench.now } == true)
         for _ in 0..<90 {
             bench.pass(.milliseconds(120))
@@ -229,8 +229,8 @@ import Testing
             loopDelay: .milliseconds(1_700))
         #expect(state(bench, 1) == "ill")
         #expect(transfers(effects).count == 1)
-        let illness = bench.controller.nodes[NodeID(1)]?.illness
-        #expect(Golden.mismatch(illness?.reason, "stalled loop") == nil)
+        let degradation = bench.controller.nodes[NodeID(1)]?.degradation
+        #expect(Golden.mismatch(degradation?.reason, "stalled loop") == nil)
         #expect(bench.controller.nodes[NodeID(1)]?.isEligible == false)
     }
 
@@ -332,7 +332,7 @@ import Testing
         var options = ClusterSimulation.Options()
         options.nodes = 3 + Int(draw.below(3))
         options.spares = 1 + Int(draw.below(2))
-        options.settings.illAfter = .seconds(3)
+        options.settings.degradedAfter = .seconds(3)
         options.settings.wellAfter = .seconds(1)
         options.settings.repairAfter = .seconds(1)
         options.settings.nodeDownAfter = .seconds(2)

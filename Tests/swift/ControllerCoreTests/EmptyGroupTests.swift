@@ -15,7 +15,7 @@ import Testing
     private func configure(_ simulation: ClusterSimulation, _ settings: (String, String)...) {
         for (name, value) in settings {
             simulation.operate(
-                UInt64(3_000 + simulation.operationAnswers.count),
+                UInt64(3_000 + simulation.operationResponses.count),
                 .configure(name: name, value: value))
         }
         simulation.run(for: .milliseconds(50))
@@ -64,7 +64,7 @@ import Testing
         #expect(groups(simulation) == [1, 2])
         simulation.request(6, ControllerSimulationTests.create("b", engine: .btree))
         simulation.run(for: .seconds(2))
-        #expect(simulation.answers[RequestID(6)] == [nil])
+        #expect(simulation.responses[RequestID(6)] == [nil])
         #expect(groups(simulation) == [1, 2, 7, 8])
         ControllerSimulationTests.expectConverged(simulation, "kinds")
     }
@@ -87,17 +87,17 @@ import Testing
         var refusals: Set<String> = []
         var stayed = 0
         let start = withEmptyGroup(seed: 4)
-        var moment: UInt64 = 0
+        var time: UInt64 = 0
         while groups(start).contains(3) {
             start.run(for: .milliseconds(10))
-            moment += 10
+            time += 10
         }
-        for delay in stride(from: moment - 60, to: moment + 60, by: 2) {
+        for delay in stride(from: time - 60, to: time + 60, by: 2) {
             let simulation = withEmptyGroup(seed: 4)
             simulation.run(for: .milliseconds(delay))
             simulation.operate(5, .move(ShardID(1), to: .group(GroupID(3))))
             simulation.run(for: .seconds(8))
-            let comment: Comment = "moved at \(delay) ms, group 3 goes at about \(moment) ms"
+            let comment: Comment = "moved at \(delay) ms, group 3 goes at about \(time) ms"
             switch Base.failure(simulation, 5) {
             case "operation 3":
                 stayed += 1
@@ -130,11 +130,11 @@ import Testing
                 ]
                 for group in bench.controller.groups.elements
                 where group.record.id != GroupID(1) {
-                    for place in group.record.placements where place.node == NodeID(node) {
+                    for placement in group.record.placements where placement.node == NodeID(node) {
                         reports.append(
                             ControllerBench.report(
                                 group: group.record.id.rawValue,
-                                replica: place.replica.rawValue, leads: true, term: 1,
+                                replica: placement.replica.rawValue, leads: true, term: 1,
                                 last: (1, 1)))
                     }
                 }
@@ -257,8 +257,8 @@ import Testing
             simulation.run(for: .seconds(30))
             #expect(simulation.store.durable.former.map(\.group) == [lost.id])
         }
-        for place in lost.placements {
-            simulation.crash(node: simulation.nodes.firstIndex { $0.id == place.node } ?? 0)
+        for placement in lost.placements {
+            simulation.crash(node: simulation.nodes.firstIndex { $0.id == placement.node } ?? 0)
         }
         simulation.run(for: .seconds(50))
         simulation.operate(9, .configure(name: "groups.empty.after", value: "20s"))
@@ -266,15 +266,15 @@ import Testing
         // A group without a majority gets none of it, nor keeps it waiting.
         simulation.request(3, ControllerSimulationTests.create("new", splits: ["g", "p"]))
         simulation.run(for: .seconds(50))
-        #expect(simulation.answers[RequestID(3)] == [nil])
+        #expect(simulation.responses[RequestID(3)] == [nil])
         let state = simulation.store.durable
         let new = state.tables.first { $0.name == "new" }?.id
         #expect(!state.shards.contains { $0.group == lost.id && $0.table == new })
         simulation.run(for: .seconds(700))
         #expect(!groups(simulation).contains(lost.id.rawValue), "\(groups(simulation))")
         #expect(simulation.store.durable.tables.map(\.name) == ["new"])
-        for (number, place) in lost.placements.enumerated() {
-            let name = simulation.nodes.first { $0.id == place.node }?.name ?? ""
+        for (number, placement) in lost.placements.enumerated() {
+            let name = simulation.nodes.first { $0.id == placement.node }?.name ?? ""
             simulation.operate(UInt64(10 + number), .removeNode(name))
         }
         simulation.run(for: .seconds(10))

@@ -11,9 +11,9 @@ import Testing
 @Suite struct EventDebouncerTests {
     typealias Bench = ControllerBench
 
-    private static func bench(_ level: FormatVersion = .third) throws -> Bench {
+    private static func bench(_ formatVersion: FormatVersion = .third) throws -> Bench {
         let bench = try Bench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: level)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         bench.step(.clock(1_000_000))
         return bench
     }
@@ -59,8 +59,8 @@ import Testing
     }
 
     @Test(arguments: [FormatVersion.second, .third])
-    func theNextControllerTellsOfTheReturnOfALostNodeOnly(level: FormatVersion) throws {
-        var bench = try Self.bench(level)
+    func theNextControllerTellsOfTheReturnOfALostNodeOnly(formatVersion: FormatVersion) throws {
+        var bench = try Self.bench(formatVersion)
         Self.beat(bench, for: .seconds(6))
         for wanted in [[[NodeID(1)]], []] {
             let known = bench.store.durable.decisions.count
@@ -116,11 +116,11 @@ import Testing
         }
         var changes = LeaderChanges()
         let start = Instant(nanoseconds: 1_000_000_000)
-        changes.note(change(1, 1, 2, "gone"), now: start)
-        changes.note(change(2, 1, 3, "gone"), now: start + .milliseconds(400))
-        changes.note(change(3, 1, 3), now: start + .milliseconds(500))
+        changes.record(change(1, 1, 2, "gone"), now: start)
+        changes.record(change(2, 1, 3, "gone"), now: start + .milliseconds(400))
+        changes.record(change(3, 1, 3), now: start + .milliseconds(500))
         // It changed hands once more before anybody was told.
-        changes.note(change(1, 2, 3, "later"), now: start + .milliseconds(600))
+        changes.record(change(1, 2, 3, "later"), now: start + .milliseconds(600))
         #expect(changes.takeSettled(now: start + .milliseconds(1_500)).isEmpty)
         let lists = changes.takeSettled(now: start + .milliseconds(1_600))
         #expect(lists.map { $0[0].at } == [start, start + .milliseconds(500)])
@@ -130,17 +130,18 @@ import Testing
 
     @Test func aLaterFailureKeepsItsOwnTimeAndReason() {
         var changes = LeaderChanges()
-        func note(_ group: UInt32, _ from: UInt32, _ to: UInt32, _ reason: String, at time: UInt64)
-        {
+        func record(
+            _ group: UInt32, _ from: UInt32, _ to: UInt32, _ reason: String, at time: UInt64
+        ) {
             let change = LeaderChange(
                 group: GroupID(group), from: NodeID(from), to: NodeID(to), reason: reason,
                 gap: .zero)
-            changes.note(change, now: .origin + .seconds(time))
+            changes.record(change, now: .origin + .seconds(time))
         }
-        note(1, 3, 2, "gone", at: 1)
-        note(3, 2, 1, "", at: 2)
-        note(3, 1, 2, "gone", at: 9)
-        note(2, 3, 2, "gone", at: 19)
+        record(1, 3, 2, "gone", at: 1)
+        record(3, 2, 1, "", at: 2)
+        record(3, 1, 2, "gone", at: 9)
+        record(2, 3, 2, "gone", at: 19)
         let lists = changes.takeSettled(now: .origin + .seconds(30))
         #expect(lists.map { $0[0].at } == [1, 2, 9, 19].map { Instant.origin + .seconds($0) })
         #expect(lists.map { $0[0].from.rawValue } == [3, 2, 1, 3])
@@ -149,7 +150,7 @@ import Testing
     // MARK: How often
 
     @Test func whatKeepsChangingIsToldEverMoreSeldom() {
-        var pace = Pace(longest: .seconds(60))
+        var pace = LogThrottle(longest: .seconds(60))
         var told: [UInt64] = []
         for second: UInt64 in 0..<600
         where pace.allows(Instant(nanoseconds: second * 1_000_000_000)) {
@@ -169,7 +170,8 @@ import Testing
     @Test func daemonsComeAndGo() {
         func router(_ name: String, _ version: String, isUp: Bool = true) -> FormatUpgrade.Daemon {
             FormatUpgrade.Daemon(
-                kind: .router, name: name, version: version, levels: .own(), isUp: isUp, marked: nil
+                kind: .router, name: name, version: version, formatVersions: .own(), isUp: isUp,
+                marked: nil
             )
         }
         var changes = DaemonChanges()
@@ -206,9 +208,9 @@ import Testing
     }
 
     @Test(arguments: [FormatVersion.fifth, .sixth])
-    func theNextControllerDoesNotLogAnOpenFindingAgain(level: FormatVersion) throws {
+    func theNextControllerDoesNotLogAnOpenFindingAgain(formatVersion: FormatVersion) throws {
         let bench = try Self.bench()
-        bench.controller.rise = FormatUpgrade(level: level)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         let links = EventLinks(
             primary: [.init("node", "x")], related: [.init("table", "a"), .init("table", "b")])
         var finding = ObservedFinding(code: "RK020", text: "x is down for 5 s", links: links)
@@ -216,9 +218,9 @@ import Testing
         bench.now = bench.now + .seconds(10)
         bench.step(.findings([finding]))
         let logged = try #require(Self.told(bench, .finding).first)
-        #expect(logged.links == (level == .sixth ? links : nil))
+        #expect(logged.links == (formatVersion == .sixth ? links : nil))
         var next = FindingChanges(bench.store.durable.decisions)
-        finding.text = level == .sixth ? "reworded" : "x is down for 9 s"
+        finding.text = formatVersion == .sixth ? "reworded" : "x is down for 9 s"
         for seconds: UInt64 in [0, 20, 40] {
             #expect(next.news(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
             (finding.text, finding.links) = ("reworded again", Self.about("x"))

@@ -52,17 +52,17 @@ enum EveryMoment {
         check: (ClusterSimulation, OperationRecord?, Comment) -> Void
     ) -> Cancellations {
         var seen = Cancellations()
-        for moment in moments {
-            let simulation = cluster(moment)
+        for time in moments {
+            let simulation = cluster(time)
             guard let operation = simulation.controller?.operations.last?.record else {
-                Issue.record("no operation after \(moment) ms")
+                Issue.record("no operation after \(time) ms")
                 return seen
             }
             seen.from.insert(operation.step)
             simulation.operate(2, .cancel(operation.id))
             simulation.run(for: settling)
-            let comment: Comment = "cancelled after \(moment) ms in step \(operation.step)"
-            #expect(simulation.operationAnswers[RequestID(2)] != nil, comment)
+            let comment: Comment = "cancelled after \(time) ms in step \(operation.step)"
+            #expect(simulation.operationResponses[RequestID(2)] != nil, comment)
             let end = simulation.store.durable.operations.first { $0.id == operation.id }
             if let end { seen.ends.insert(end.step) }
             #expect(end?.step == .cancelled || end?.step == .done, comment)
@@ -79,7 +79,7 @@ extension ClusterSimulation {
 
     /// Why the operation asked for with `number` was refused.
     func refusal(_ number: UInt64) -> String {
-        guard case .failure(let error) = operationAnswers[RequestID(number)] else {
+        guard case .failure(let error) = operationResponses[RequestID(number)] else {
             return "no error"
         }
         return error.message

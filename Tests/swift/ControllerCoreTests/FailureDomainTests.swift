@@ -34,8 +34,8 @@ import Testing
             ReplicaPlacer.Site(
                 node: $0.node, zone: $0.location.zone, host: $0.location.host, disks: [.init()])
         }
-        var places = ReplicaPlacer(sites, reservedPercent: 0)
-        #expect(places.form(count: 3, room: .any).map { Int($0.node.rawValue) } == expected)
+        var placer = ReplicaPlacer(sites, reservedPercent: 0)
+        #expect(placer.form(count: 3, space: .any).map { Int($0.node.rawValue) } == expected)
     }
 
     /// The group is on the first `replicas` nodes.

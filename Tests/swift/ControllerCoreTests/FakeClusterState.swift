@@ -11,14 +11,14 @@ struct FakeClusterState {
 
     let settings = ControllerSettings(name: "test")
     var runtime = RuntimeSettings(ControllerSettings(name: "test"))
-    var level = FormatVersion.sixth
+    var formatVersion = FormatVersion.sixth
     var nodes = Nodes()
     var groups = Groups()
     var tables: Tables
     var shards: Shards
     var owners = Owners()
     var operations = Operations([], next: 1, now: start)
-    var leftovers = PendingDeletions([], [])
+    var pendingDeletions = PendingDeletions([], [])
     var ids = IDAllocators()
     var pendingRepairs: [(group: GroupID, node: NodeID)] = []
     var disksAwaitedByRepairs: [Placement] = []
@@ -46,14 +46,14 @@ struct FakeClusterState {
             nodes.add(node, now: Self.start)
             let admission = Admission(
                 connection: ConnectionID(UInt64(number)), incarnation: 1, version: "",
-                levels: .first, record: node, isNew: true)
+                formatVersions: .first, record: node, isNew: true)
             nodes.connect(admission, now: Self.start)
             nodes.update(node.id) { $0.hasReported = true }
         }
         for number: UInt32 in 1...2 { addGroup(number, hasLeader: quorum == nil) }
         guard quorum != nil else { return }
         let replicas = [11, 12, 13].map { ReplicaID($0) }
-        let placement = QuorumPlacement(epoch: Epoch(1), owners: replicas, substitutes: [])
+        let placement = QuorumPlacement(epoch: Epoch(1), owners: replicas, hintReplicas: [])
         owners.keep(
             OwnerRecord(shard: ShardID(1), placement: placement, firsts: replicas), in: GroupID(1))
     }
@@ -75,7 +75,7 @@ struct FakeClusterState {
             GroupID(number), [1, 2, 3].map { Self.placement(on: $0, in: number) }
         )
         let group = Group(
-            id: id, engine: .lsm, placements: placements, state: .active, isLed: hasLeader)
+            id: id, engine: .lsm, placements: placements, state: .active, isRaftGroup: hasLeader)
         groups.insert(GroupRecord(group: group, createdMask: 7), on: &nodes)
         groups.update(id) { $0.reports = placements.map { Self.report(of: $0.replica, in: id) } }
         guard hasLeader else { return }
@@ -120,7 +120,7 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
     func isStandIn(_ plan: Replacement, avoiding avoided: [NodeID]) -> Bool { plan.isSpare }
     func describe(_ plan: Replacement) -> String { "uses \(name(plan.node))" }
     func arrival(at node: NodeStatus) -> DatabaseError? { nil }
-    func hasSubstitute(_ node: NodeID) -> Bool { false }
+    func hasHintReplica(_ node: NodeID) -> Bool { false }
     func serves(_ group: GroupStatus) -> Bool { true }
     func lackOfService(_ group: GroupStatus) -> String { "" }
     func obstacle(to record: OperationRecord, _ work: ShardWork) -> String? { obstacle }
@@ -159,7 +159,7 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
 
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID, _ freeSpace: ReplicaPlacer.Room, among placer: ReplicaPlacer
+        with only: NodeID, _ freeSpace: ReplicaPlacer.SpaceRequirement, among placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
         choose(group, old, avoiding: [], placer)
     }

@@ -121,7 +121,8 @@ import Testing
         #expect(Base.steps(simulation) == [.done, .copying])
         #expect(
             Golden.mismatch(
-                simulation.controller?.leftovers.former[OperationID(1)]?.note, "busy shard") == nil)
+                simulation.controller?.pendingDeletions.former[OperationID(1)]?.note, "busy shard")
+                == nil)
         #expect(Self.held(simulation) != nil)
         simulation.holdsCopies = false
         simulation.run(for: .seconds(15))
@@ -136,7 +137,7 @@ import Testing
             simulation.store.durable.groups.first { $0.group.id == GroupID(2) })
         simulation.corruptReplica = target.group.placements[1].replica
         simulation.run(for: .seconds(30))
-        let status = try #require(simulation.controller?.leftovers.former[OperationID(1)])
+        let status = try #require(simulation.controller?.pendingDeletions.former[OperationID(1)])
         #expect(status.isDisputed, "\(status)")
         #expect(Golden.mismatch(status.note, "digest mismatch") == nil)
         #expect(Self.held(simulation) != nil)

@@ -109,14 +109,14 @@ private final class GrayCluster {
     }
 
     func changeController() throws {
-        let rise = bench.controller.rise
+        let formatUpgrade = bench.controller.formatUpgrade
         bench.controller = try Controller(
             settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
             clusterCandidate: 0xC2, now: bench.now)
         step(.start)
         step(.clock(1_800_000_000_000))
         for node: UInt32 in 1...4 { register(node) }
-        bench.controller.rise = rise
+        bench.controller.formatUpgrade = formatUpgrade
         run(seconds: 3)
     }
 
@@ -126,7 +126,7 @@ private final class GrayCluster {
         var registration = ControllerBench.registration(
             "node-\(node)", node: NodeID(node), cluster: 0xC1,
             incarnation: 1 + restarts[node, default: 0], isSpare: node == 4)
-        registration.levels = .own()
+        registration.formatVersions = .own()
         step(.register(connection(node), registration))
     }
 
@@ -431,7 +431,7 @@ private final class GrayCluster {
         let cluster = try GrayCluster()
         for node in slow { cluster.logDelay[node] = 600 }
         cluster.run(seconds: 4)
-        #expect(try cluster.node(4).isIll == (slow == [4]))
+        #expect(try cluster.node(4).isDegraded == (slow == [4]))
         cluster.request(.replace(node: "node-1", group: GroupID(1), with: named))
         #expect(cluster.replacement?.new.node == NodeID(4), cluster.log)
     }
@@ -454,9 +454,9 @@ private final class GrayCluster {
         cluster.logDelay = [1: 600, 4: 600]
         cluster.run(seconds: 4)
         func form(isOptional: Bool) -> [UInt32] {
-            var places = cluster.bench.controller.places(now: cluster.bench.now)
-            return places.form(
-                count: 4, sparesKept: 1, room: .beyondReserve, isOptional: isOptional
+            var placer = cluster.bench.controller.places(now: cluster.bench.now)
+            return placer.form(
+                count: 4, sparesKept: 1, space: .beyondReserve, isOptional: isOptional
             ).map(\.node.rawValue)
         }
         #expect(form(isOptional: true) == [2, 3])
@@ -494,7 +494,7 @@ private final class GrayCluster {
 
     @Test func aNetworkProbationSurvivesAFailoverAndThenEnds() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.rise = FormatUpgrade(level: .seventh)
+        cluster.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .seventh)
         for _ in 0..<2 { cluster.flap(3) }
         try cluster.changeController()
         #expect(try cluster.node(3).probation.isActive)
@@ -526,7 +526,7 @@ private final class GrayCluster {
 
     @Test func probationGrowsAcrossChangesOfController() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.rise = FormatUpgrade(level: .sixth)
+        cluster.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         for crashes in 1...5 {
             cluster.restart([3])
             try cluster.changeController()
@@ -542,7 +542,7 @@ private final class GrayCluster {
 
     @Test func probationIsNotStoredWhileARollbackIsPossible() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.rise = FormatUpgrade(level: .fifth)
+        cluster.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .fifth)
         for _ in 0..<2 { cluster.restart([3]) }
         #expect(try cluster.node(3).probation.isActive)
         #expect(cluster.bench.store.durable.probations.isEmpty)
@@ -669,9 +669,9 @@ private final class GrayCluster {
     @Test func aNodeOnProbationGetsReplicasOnlyAsALastResort() throws {
         let cluster = try GrayCluster()
         for _ in 0..<2 { cluster.restart([1]) }
-        func form(_ count: Int, _ room: ReplicaPlacer.Room) -> [UInt32] {
-            var places = cluster.bench.controller.places(now: cluster.bench.now)
-            return places.form(count: count, room: room).map(\.node.rawValue)
+        func form(_ count: Int, _ space: ReplicaPlacer.SpaceRequirement) -> [UInt32] {
+            var placer = cluster.bench.controller.places(now: cluster.bench.now)
+            return placer.form(count: count, space: space).map(\.node.rawValue)
         }
         #expect(form(3, .beyondReserve) == [2, 3], "for balancing")
         #expect(form(3, .any) == [2, 3, 1], "for a new table")
@@ -686,10 +686,10 @@ private final class GrayCluster {
             sites[2].objection = "is on probation"
             (sites[2].isLastResort, sites[2].isReplacementDue) = (true, isDue)
             sites[3].isSpare = true
-            let places = ReplicaPlacer(sites, reservedPercent: 5)
+            let placer = ReplicaPlacer(sites, reservedPercent: 5)
             let wish = ReplicaPlacer.Wish(
                 group: GroupID(1), preference: .share, beside: [NodeID(1), NodeID(2)])
-            return (isOptional ? places.withinShares() : places).best(for: wish).place?.node
+            return (isOptional ? placer.withinShares() : placer).best(for: wish).place?.node
                 .rawValue
         }
         #expect(target(spareZone: "a") == 3)

@@ -24,8 +24,8 @@ import Testing
         options.settings.allowsHandovers = allowsHandovers
         options.settings.releaseAfter = .seconds(60)
         let simulation = Base.cluster(seed: seed, options)
-        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
-        try #require(simulation.controller?.level == .highest)
+        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
+        try #require(simulation.controller?.formatVersion == .highest)
         return simulation
     }
 
@@ -152,7 +152,7 @@ import Testing
         simulation.run(for: .seconds(3))
         for index in 3...4 { simulation.crash(node: index) }
         simulation.run(for: .seconds(15))
-        try #require(simulation.controller?.rules.repair.brake != nil)
+        try #require(simulation.controller?.rules.repair.pauseReason != nil)
         for index in 0..<2 { simulation.faults[index].refusesHandovers = true }
         let controller = try #require(simulation.controller)
         let plan = try controller.plan(

@@ -37,8 +37,8 @@ private struct HeatWorld {
         var cells: [HeatCell] = []
         for (table, cuts) in cuts.enumerated() {
             let starts = [[]] + cuts
-            for (place, start) in starts.enumerated() where random.chance(3, in: 4) {
-                let end = place < cuts.count ? cuts[place] : nil
+            for (index, start) in starts.enumerated() where random.chance(3, in: 4) {
+                let end = index < cuts.count ? cuts[index] : nil
                 let heat = Heat(
                     reads: random.below(1_000), writes: random.below(100),
                     bytes: random.below(1 << 20), time: 1 + random.below(1 << 16))
@@ -304,9 +304,9 @@ extension HeatCount {
         var copies = Array(repeating: HeatHistory(), count: 3)
         for minute in 100..<UInt32(140) {
             world.change()
-            for place in copies.indices where world.random.chance(2, in: 3) {
+            for index in copies.indices where world.random.chance(2, in: 3) {
                 let seconds = UInt32(1 + world.random.below(60))
-                copies[place].add(.column(world.column(minute, seconds: seconds)))
+                copies[index].add(.column(world.column(minute, seconds: seconds)))
             }
         }
         // How far each has heard the others.
@@ -348,11 +348,11 @@ extension HeatCount {
                         columns: columns))
                 #expect(map.rows.count <= rows && map.columns.count <= columns)
                 #expect(map.columns.reduce(0) { $0 + $1.seconds } == 90 * 60)
-                for (place, column) in map.columns.enumerated() {
+                for (index, column) in map.columns.enumerated() {
                     let first = Int(max(column.start, 600) - 600)
                     let last = min(Int(column.start + map.step) - 600, 90)
                     let told = sums[first..<last].reduce(0) { $0 + $1.amount(measure) }
-                    #expect(map.rows.reduce(0) { $0 + $1.amounts[place] } == told, "\(measure)")
+                    #expect(map.rows.reduce(0) { $0 + $1.amounts[index] } == told, "\(measure)")
                 }
                 let cells = map.rows.map {
                     HeatCell(table: $0.table, range: $0.range, heat: Heat())

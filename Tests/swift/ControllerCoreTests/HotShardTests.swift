@@ -45,7 +45,8 @@ import Testing
 
     private func configure(_ simulation: ClusterSimulation, _ name: String, _ value: String) {
         simulation.operate(
-            UInt64(2_000 + simulation.operationAnswers.count), .configure(name: name, value: value))
+            UInt64(2_000 + simulation.operationResponses.count),
+            .configure(name: name, value: value))
         simulation.run(for: .milliseconds(50))
     }
 

@@ -16,7 +16,7 @@ import Testing
         _ simulation: ClusterSimulation, _ request: OperationRequest,
         for time: Nanoseconds = .seconds(3)
     ) {
-        simulation.operate(UInt64(100 + simulation.operationAnswers.count), request)
+        simulation.operate(UInt64(100 + simulation.operationResponses.count), request)
         simulation.run(for: time)
     }
 
@@ -27,7 +27,7 @@ import Testing
         options.settings.groupsInitial = 2
         let simulation = ClusterSimulation(seed: 7, options)
         simulation.run(for: .seconds(5))
-        simulation.request(1, ControllerSimulationTests.create(Table.ofNames))
+        simulation.request(1, ControllerSimulationTests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
         for name in ["split.sustain", "split.quiet", "rebalance.quiet", "rebalance.sustain"] {
             configure(simulation, name, "1s")
@@ -35,7 +35,8 @@ import Testing
         configure(simulation, "split.rate", "2000")
         for cut in cuts {
             ask(
-                simulation, .split(SplitRequest(table: Table.ofNames, at: Bytes(cut.utf8), to: nil))
+                simulation,
+                .split(SplitRequest(table: Table.keyspace, at: Bytes(cut.utf8), to: nil))
             )
         }
         return simulation
@@ -111,10 +112,11 @@ import Testing
         let simulation = ClusterSimulation(seed: 7, options)
         simulation.run(for: ClusterSimulation.upgradeTime)
         let table = Table(
-            id: TableID(7), name: Table.ofNames, partitioning: .range, engine: .lsm, replicas: 3,
+            id: TableID(7), name: Table.keyspace, partitioning: .range, engine: .lsm, replicas: 3,
             state: .active)
         let records = ArchivedRecords(
-            cluster: 5, table: table.id, moment: Sequencer(time: 3, counter: 0, node: NodeID(1)),
+            cluster: 5, table: table.id,
+            recoveryPoint: Sequencer(time: 3, counter: 0, node: NodeID(1)),
             keys: .all)
         ask(
             simulation,

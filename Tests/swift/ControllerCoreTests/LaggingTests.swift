@@ -270,7 +270,7 @@ import Testing
     private func maintain(_ bench: Bench, _ number: UInt64, _ name: String) -> String? {
         let effects = bench.step(
             .operationRequest(RequestID(number), .maintenance(node: name, for: .seconds(600))))
-        for case .operationAnswer(_, .failure(let error)) in effects { return error.message }
+        for case .operationResponse(_, .failure(let error)) in effects { return error.message }
         return nil
     }
 

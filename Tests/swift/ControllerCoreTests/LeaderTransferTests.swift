@@ -163,7 +163,7 @@ import Testing
 
     @Test func aProposedTransferWaitsUntilItIsApplied() throws {
         let simulation = cluster(groups: 1, raisesLevels: true)
-        try #require(simulation.controller?.level == .highest)
+        try #require(simulation.controller?.formatVersion == .highest)
         let followers = propose(in: simulation, mode: "propose")
         #expect(simulation.store.durable.operations.map(\.step) == [.proposed])
         #expect(simulation.leader(of: group) != followers[0].id)
@@ -184,7 +184,7 @@ import Testing
 
     @Test func belowLevelSixATransferIsOnlySuggested() throws {
         let simulation = cluster(groups: 1)
-        try #require(try #require(simulation.controller).level < .sixth)
+        try #require(try #require(simulation.controller).formatVersion < .sixth)
         let followers = propose(in: simulation, mode: "propose")
         #expect(simulation.leader(of: group) != followers[0].id)
         #expect(simulation.store.durable.operations.isEmpty)

@@ -10,7 +10,7 @@ import Testing
 @testable import ControllerKit
 
 @Suite(.simulation) struct LeaderlessBackupTests {
-    private static let terms = QuorumPolicy(copies: 3, writes: 2, reads: 2, conflicts: .keep)
+    private static let policy = QuorumPolicy(copies: 3, writes: 2, reads: 2, conflicts: .keep)
 
     /// With table `q`, unless `isEmpty`.
     private static func cluster(
@@ -36,9 +36,9 @@ import Testing
     private static var wanted: RestoreRequest {
         let table = Table(
             id: TableID(7), name: "t", partitioning: .hash(virtualRanges: 4), engine: .lsm,
-            replicas: 3, state: .active, quorum: terms)
+            replicas: 3, state: .active, quorum: policy)
         return RestoreRequest(
-            records: ArchivedRecords(cluster: 5, table: table.id, moment: .zero),
+            records: ArchivedRecords(cluster: 5, table: table.id, recoveryPoint: .zero),
             source: table, name: "old", bytes: 1_000)
     }
 
@@ -58,12 +58,12 @@ import Testing
 
     @Test func eachReplicaSendsItsOwnLog() {
         let simulation = Self.cluster(seed: 1, nodes: 6)
-        let groups = simulation.store.durable.groups.filter { !$0.group.isLed }
+        let groups = simulation.store.durable.groups.filter { !$0.group.isRaftGroup }
         #expect(groups.contains { !$0.others.isEmpty })
         for (node, shell) in zip(simulation.nodes, simulation.shells) {
-            let own = groups.flatMap(\.places).filter { $0.node == node.id }
-            let duties = (shell.duties ?? []).map(\.group).filter(\.isStream)
-            #expect(duties == own.map { GroupID(streamOf: $0.replica) }.sorted())
+            let own = groups.flatMap(\.members).filter { $0.node == node.id }
+            let assignments = (shell.assignments ?? []).map(\.group).filter(\.isStream)
+            #expect(assignments == own.map { GroupID(streamOf: $0.replica) }.sorted())
         }
     }
 
@@ -103,7 +103,7 @@ import Testing
         let simulation = Self.cluster(seed: 8)
         simulation.operate(1, .configure(name: "repair", value: "off"))
         simulation.run(for: .seconds(1))
-        simulation.nodes[0].replicas.removeAll { !$0.isLed }
+        simulation.nodes[0].replicas.removeAll { !$0.isRaftGroup }
         simulation.run(for: .seconds(3))
         simulation.operate(2, .backUpData)
         simulation.run(for: .seconds(4))
@@ -122,7 +122,7 @@ import Testing
         let operation = try #require(simulation.store.durable.operations.last)
         #expect(operation.step == .done, "\(simulation.log.suffix(40))")
         #expect(operation.outcome.contains("400 records") && Self.isShown(simulation))
-        #expect(simulation.store.durable.tables.first { $0.name == "old" }?.quorum == Self.terms)
+        #expect(simulation.store.durable.tables.first { $0.name == "old" }?.quorum == Self.policy)
         #expect(simulation.ownerDifferences == [])
         ControllerSimulationTests.expectConverged(simulation, "restored")
     }

@@ -162,7 +162,7 @@ import Testing
         #expect(done.answers == [nil])
         // The map goes out before the answer.
         let published = done.position { if case .publish = $0 { true } else { false } }
-        let answered = done.position { if case .answer = $0 { true } else { false } }
+        let answered = done.position { if case .response = $0 { true } else { false } }
         #expect(try #require(published) < (try #require(answered)))
     }
 }

@@ -19,57 +19,64 @@ import Testing
     ) -> FormatUpgrade.Daemon {
         FormatUpgrade.Daemon(
             kind: .node, name: name, version: highest == 1 ? "" : "0.2.0",
-            levels: FormatVersionRange(lowest: lowest, highest: highest), isUp: isUp,
+            formatVersions: FormatVersionRange(lowest: lowest, highest: highest), isUp: isUp,
             marked: marked,
             replicas: replicas, isIrreplaceable: isIrreplaceable)
     }
 
     /// One look at `hours` o'clock.
     private func look(
-        _ rise: FormatUpgrade, _ daemons: [FormatUpgrade.Daemon], at hours: UInt64,
+        _ formatUpgrade: FormatUpgrade, _ daemons: [FormatUpgrade.Daemon], at hours: UInt64,
         isHeld: Bool = false,
         revision: UInt64 = 7
     ) -> FormatUpgrade {
-        rise.next(
+        formatUpgrade.next(
             daemons, after: Self.day, isHeld: isHeld, clock: 1_000 + hours * 3_600_000,
             revision: Revision(revision), term: Term(1))
     }
 
     @Test func allMustKnowTheNextLevelForADayWithoutABreak() {
-        var rise = FormatUpgrade()
-        rise = look(rise, [node("a"), node("b", highest: 1)], at: 0)
-        #expect(rise.phase(isHeld: false) == .mixed)
-        rise = look(rise, [node("a"), node("b")], at: 1)
-        #expect(rise.phase(isHeld: false) == .waiting)
+        var formatUpgrade = FormatUpgrade()
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b", highest: 1)], at: 0)
+        #expect(formatUpgrade.phase(isHeld: false) == .mixed)
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b")], at: 1)
+        #expect(formatUpgrade.phase(isHeld: false) == .waiting)
         // Somebody went back.
-        rise = look(rise, [node("a"), node("b", highest: 1)], at: 20)
-        #expect(rise.phase(isHeld: false) == .mixed)
-        rise = look(rise, [node("a"), node("b")], at: 21)
-        #expect(look(rise, [node("a"), node("b")], at: 44).closing == nil)
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b", highest: 1)], at: 20)
+        #expect(formatUpgrade.phase(isHeld: false) == .mixed)
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b")], at: 21)
+        #expect(look(formatUpgrade, [node("a"), node("b")], at: 44).closing == nil)
         // One that is down is waited for, and the time goes on.
-        #expect(look(rise, [node("a"), node("b", isUp: false)], at: 45).closing == nil)
-        rise = look(rise, [node("a"), node("b")], at: 46)
-        #expect(rise.closing?.number == 7)
-        #expect(rise.admitted == .second && rise.level == .first)
-        #expect(look(rise, [node("a", marked: 7), node("b", marked: 6)], at: 46) == rise)
-        #expect(look(rise, [node("a", marked: 7), node("b", isUp: false)], at: 46) == rise)
-        rise = look(rise, [node("a", marked: 7), node("b", marked: 7)], at: 46)
-        #expect(rise == FormatUpgrade(level: .second) && rise.phase(isHeld: false) == .mixed)
+        #expect(look(formatUpgrade, [node("a"), node("b", isUp: false)], at: 45).closing == nil)
+        formatUpgrade = look(formatUpgrade, [node("a"), node("b")], at: 46)
+        #expect(formatUpgrade.closing?.number == 7)
+        #expect(formatUpgrade.admitted == .second && formatUpgrade.formatVersion == .first)
+        #expect(
+            look(formatUpgrade, [node("a", marked: 7), node("b", marked: 6)], at: 46)
+                == formatUpgrade)
+        #expect(
+            look(formatUpgrade, [node("a", marked: 7), node("b", isUp: false)], at: 46)
+                == formatUpgrade)
+        formatUpgrade = look(formatUpgrade, [node("a", marked: 7), node("b", marked: 7)], at: 46)
+        #expect(
+            formatUpgrade == FormatUpgrade(formatVersion: .second)
+                && formatUpgrade.phase(isHeld: false) == .mixed)
         // They know no higher one.
-        #expect(look(rise, [node("a"), node("b")], at: 99) == rise)
+        #expect(look(formatUpgrade, [node("a"), node("b")], at: 99) == formatUpgrade)
     }
 
     @Test func holdTurnsRoundAndTheNextAttemptIsAnotherOne() throws {
-        var rise = try FormatUpgrade().finish(
+        var formatUpgrade = try FormatUpgrade().finish(
             [node("a")], without: [], isHeld: false, revision: Revision(5))
-        rise = look(rise, [node("a", marked: 5)], at: 0, isHeld: true)
-        #expect(rise == FormatUpgrade() && rise.phase(isHeld: true) == .held)
+        formatUpgrade = look(formatUpgrade, [node("a", marked: 5)], at: 0, isHeld: true)
+        #expect(formatUpgrade == FormatUpgrade() && formatUpgrade.phase(isHeld: true) == .held)
         #expect(throws: DatabaseError.self) {
-            try rise.finish([node("a")], without: [], isHeld: true, revision: Revision(8))
+            try formatUpgrade.finish([node("a")], without: [], isHeld: true, revision: Revision(8))
         }
-        rise = try rise.finish([node("a")], without: [], isHeld: false, revision: Revision(8))
+        formatUpgrade = try formatUpgrade.finish(
+            [node("a")], without: [], isHeld: false, revision: Revision(8))
         // It has not heard yet that the first attempt is over.
-        #expect(look(rise, [node("a", marked: 5)], at: 0) == rise)
+        #expect(look(formatUpgrade, [node("a", marked: 5)], at: 0) == formatUpgrade)
     }
 
     @Test func finishNamesWhoIsInTheWay() throws {
@@ -96,7 +103,7 @@ import Testing
         #expect(refusal(lost)?.contains("kvctl upgrade finalize --without b") == true)
         #expect(refusal(lost, without: ["b"]) == nil)
         let router = FormatUpgrade.Daemon(
-            kind: .router, name: "r", version: "", levels: .first, isUp: false, marked: nil)
+            kind: .router, name: "r", version: "", formatVersions: .first, isUp: false, marked: nil)
         #expect(Golden.mismatch(refusal([node("a"), router]), "old router is down") == nil)
         #expect(refusal([node("a"), router], without: ["r"]) == nil)
         var other = router
@@ -124,7 +131,7 @@ import Testing
         let bench = try ControllerBench.threeNodes()
         let effects = bench.step(.operationRequest(RequestID(1), .finishUpgrade(without: [])))
         let errors = effects.compactMap { effect -> DatabaseError? in
-            guard case .operationAnswer(_, .failure(let error)) = effect else { return nil }
+            guard case .operationResponse(_, .failure(let error)) = effect else { return nil }
             return error
         }
         #expect(errors.map(\.code) == [.unavailable])
@@ -132,8 +139,9 @@ import Testing
 
     /// Metadata restored from before the rise.
     @Test func aLevelAtWhichNodesWriteIsInForce() {
-        let rise = look(FormatUpgrade(), [node("a"), node("b", lowest: 2, isUp: false)], at: 0)
-        #expect(rise == FormatUpgrade(level: .second))
+        let formatUpgrade = look(
+            FormatUpgrade(), [node("a"), node("b", lowest: 2, isUp: false)], at: 0)
+        #expect(formatUpgrade == FormatUpgrade(formatVersion: .second))
     }
 
     @Test func eachStepComesBackFromItsRecords() throws {
@@ -147,7 +155,7 @@ import Testing
                     node("c", isUp: false, replicas: 0),
                 ],
                 without: ["b", "c"], isHeld: false, revision: Revision(9)))
-        steps.append(FormatUpgrade(level: .second))
+        steps.append(FormatUpgrade(formatVersion: .second))
         steps.append(FormatUpgrade().founded(in: Term(1)))
         for from in steps {
             for to in steps {
@@ -162,7 +170,7 @@ import Testing
                     }
                 }
                 // A level never falls.
-                guard to.level >= from.level else { continue }
+                guard to.formatVersion >= from.formatVersion else { continue }
                 #expect(try FormatUpgrade { records[$0] } == to)
             }
         }
@@ -182,7 +190,7 @@ import Testing
                 settings: ControllerSettings(name: "c1"),
                 snapshot: MetadataSnapshot(revision: Revision(9), records: records),
                 lease: LeaseID(1), clusterCandidate: 1, now: .origin
-            ).level
+            ).formatVersion
         }
         #expect(try level(2) == .second)
         let error = #expect(throws: DatabaseError.self) {
@@ -205,16 +213,17 @@ import Testing
     // MARK: Time
 
     private static let controller = FormatUpgrade.Daemon(
-        kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true, marked: 0)
+        kind: .controller, name: "controller-1", version: "", formatVersions: .own(), isUp: true,
+        marked: 0)
 
     /// In a cluster with a router that is still to be upgraded.
     private func upgrading() throws -> ControllerBench {
         let bench = try ControllerBench()
         let old = FormatUpgrade.Daemon(
-            kind: .router, name: "r", version: "", levels: .first, isUp: true, marked: nil)
+            kind: .router, name: "r", version: "", formatVersions: .first, isUp: true, marked: nil)
         bench.step(.clock(1_800_000_000_000))
         bench.step(.daemons([Self.controller, old]))
-        #expect(bench.controller.rise.phase(isHeld: false) == .mixed)
+        #expect(bench.controller.formatUpgrade.phase(isHeld: false) == .mixed)
         return bench
     }
 
@@ -226,7 +235,7 @@ import Testing
             clock += shown * 3_600_000
             bench.step(.clock(clock))
             bench.step(.daemons([Self.controller]))
-            return bench.controller.rise.phase(isHeld: false)
+            return bench.controller.formatUpgrade.phase(isHeld: false)
         }
         #expect(look(after: 0, shown: 0) == .waiting)
         #expect(look(after: 1, shown: 48) == .waiting)
@@ -237,7 +246,7 @@ import Testing
     @Test func aPredecessorWhoseClockWasAheadDoesNotProlongTheWait() throws {
         let bench = try upgrading()
         bench.step(.daemons([Self.controller]))
-        try #require(bench.controller.rise.since != nil)
+        try #require(bench.controller.formatUpgrade.since != nil)
         bench.controller = try Controller(
             settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
             clusterCandidate: 1, now: bench.now)
@@ -247,11 +256,11 @@ import Testing
         func look(after hours: UInt64) -> FormatUpgrade.Phase {
             bench.now = bench.now + .seconds(hours * 3_600)
             bench.step(.daemons([Self.controller]))
-            return bench.controller.rise.phase(isHeld: false)
+            return bench.controller.formatUpgrade.phase(isHeld: false)
         }
         #expect(look(after: 0) == .waiting)
         #expect(look(after: 23) == .waiting)
-        #expect(bench.controller.risesAt == takeOver + 24 * 3_600_000)
+        #expect(bench.controller.finalizesAt == takeOver + 24 * 3_600_000)
         #expect(look(after: 1) == .closing)
     }
 
@@ -259,7 +268,7 @@ import Testing
     @Test(arguments: [false, true]) func onlyTimeThatWasWatchedCounts(hasGap: Bool) throws {
         let bench = try upgrading()
         bench.step(.daemons([Self.controller]))
-        #expect(bench.controller.rise.since != nil)
+        #expect(bench.controller.formatUpgrade.since != nil)
         if hasGap {
             var other = MetadataTransaction()
             other.put(StoreKey.term) {
@@ -272,8 +281,8 @@ import Testing
             settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
             clusterCandidate: 1, now: bench.now)
         bench.step(.start)
-        #expect(bench.controller.isActing)
-        #expect((bench.controller.rise.since == nil) == hasGap)
+        #expect(bench.controller.isActive)
+        #expect((bench.controller.formatUpgrade.since == nil) == hasGap)
     }
 
     // MARK: A new cluster
@@ -281,34 +290,34 @@ import Testing
     @Test func aNewClusterWaitsForNoTime() throws {
         let bench = try ControllerBench()
         bench.step(.clock(1_800_000_000_000))
-        for level in FormatVersion.allCases.dropFirst() {
+        for formatVersion in FormatVersion.allCases.dropFirst() {
             bench.step(.daemons([Self.controller]))
             var marked = Self.controller
-            marked.marked = try #require(bench.controller.rise.closing?.number)
+            marked.marked = try #require(bench.controller.formatUpgrade.closing?.number)
             bench.step(.daemons([marked]))
-            #expect(bench.controller.level == level)
+            #expect(bench.controller.formatVersion == formatVersion)
         }
-        #expect(bench.controller.rise == FormatUpgrade(level: .highest))
+        #expect(bench.controller.formatUpgrade == FormatUpgrade(formatVersion: .highest))
     }
 
     /// Neither a clock that is set, as on a machine that forgets it, nor another controller makes it wait.
     @Test func aNewClusterWaitsForItsDaemonsAlone() throws {
         let bench = try ControllerBench()
         var other = Self.controller
-        (other.name, other.levels, other.isUp) = ("controller-2", nil, false)
+        (other.name, other.formatVersions, other.isUp) = ("controller-2", nil, false)
         func look(at clock: UInt64) -> FormatUpgrade.Phase {
             bench.step(.clock(clock))
             bench.step(.daemons([Self.controller, other]))
-            return bench.controller.rise.phase(isHeld: false)
+            return bench.controller.formatUpgrade.phase(isHeld: false)
         }
         #expect(look(at: 3_000) == .waiting)
         #expect(look(at: 1_800_000_000_000) == .waiting)
-        #expect(bench.controller.risesAt == nil)
+        #expect(bench.controller.finalizesAt == nil)
         bench.controller = try Controller(
             settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
             clusterCandidate: 1, now: bench.now)
         bench.step(.start)
-        (other.levels, other.isUp) = (.own(), true)
+        (other.formatVersions, other.isUp) = (.own(), true)
         #expect(look(at: 3_000) == .closing)
     }
 
@@ -318,7 +327,7 @@ import Testing
         bench.step(
             .operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
         bench.step(.daemons([Self.controller]))
-        #expect(bench.controller.rise == FormatUpgrade())
+        #expect(bench.controller.formatUpgrade == FormatUpgrade())
     }
 
     @Test func controllersMayDieWhileANewClusterBegins() {
@@ -333,7 +342,7 @@ import Testing
             #expect(Self.levels($0) == [.highest, .highest, .highest])
         } check: { simulation, comment in
             simulation.run(for: ClusterSimulation.upgradeTime + .seconds(6))
-            #expect(simulation.controller?.level == .highest, comment)
+            #expect(simulation.controller?.formatVersion == .highest, comment)
             #expect(Self.levels(simulation) == [.highest, .highest, .highest], comment)
         }
     }
@@ -358,7 +367,7 @@ import Testing
 
     private static func levels(_ simulation: ClusterSimulation) -> [FormatVersion] {
         zip(simulation.nodes, simulation.shells).filter { $0.0.id != .none }.map(
-            \.1.levels.onDisk.inForce)
+            \.1.formatVersions.onDisk.finalized)
     }
 
     /// From then on the level may rise.
@@ -375,7 +384,7 @@ import Testing
         } check: { simulation, comment in
             Self.begin(simulation)
             simulation.run(for: ClusterSimulation.upgradeTime + .seconds(2))
-            #expect(simulation.controller?.level == .highest, comment)
+            #expect(simulation.controller?.formatVersion == .highest, comment)
             #expect(Self.levels(simulation) == [.highest, .highest, .highest], comment)
         }
     }
@@ -401,13 +410,13 @@ import Testing
             }
             simulation.run(for: .seconds(3))
             #expect(simulation.violations == [], comment)
-            ends.insert(simulation.controller?.level ?? .first)
+            ends.insert(simulation.controller?.formatVersion ?? .first)
             // With the new program it goes on.
             simulation.crash(node: index)
             simulation.shells[index].highest = .highest
             simulation.start(node: index)
             simulation.run(for: ClusterSimulation.upgradeTime)
-            #expect(simulation.controller?.level == .highest, comment)
+            #expect(simulation.controller?.formatVersion == .highest, comment)
             #expect(Set(Self.levels(simulation)) == [.highest], comment)
             ControllerSimulationTests.expectConverged(simulation, comment)
         }
@@ -417,19 +426,20 @@ import Testing
     }
 
     @Test func aHoldAtEachMomentLeavesAllOrNoneAtTheNextLevel() {
-        for moment in stride(from: UInt64(0), to: 2_500, by: 130) {
-            let comment: Comment = "after \(moment) ms"
+        for time in stride(from: UInt64(0), to: 2_500, by: 130) {
+            let comment: Comment = "after \(time) ms"
             let simulation = Self.cluster()
             Self.begin(simulation)
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             simulation.operate(2, .configure(name: "upgrade.hold", value: "on"))
             simulation.run(for: .seconds(3))
             #expect(simulation.violations == [], comment)
-            let level = simulation.controller?.level ?? .first
-            #expect(Self.levels(simulation) == [level, level, level], comment)
+            let formatVersion = simulation.controller?.formatVersion ?? .first
+            #expect(
+                Self.levels(simulation) == [formatVersion, formatVersion, formatVersion], comment)
             // Marks are taken back: the old program can open the disks.
-            let marks = simulation.shells[..<3].map(\.levels.onDisk.mark)
-            #expect(marks == [level, level, level], comment)
+            let marks = simulation.shells[..<3].map(\.formatVersions.onDisk.mark)
+            #expect(marks == [formatVersion, formatVersion, formatVersion], comment)
         }
     }
 }

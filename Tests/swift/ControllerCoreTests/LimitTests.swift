@@ -80,13 +80,13 @@ import Testing
         let simulation = full(seed: 42)
         simulation.request(2, Self.create("more", [Self.key(0x6D, 600_000)]))
         simulation.run(for: .seconds(2))
-        #expect(simulation.answers[RequestID(2)]?.first??.code == .tooLarge)
+        #expect(simulation.responses[RequestID(2)]?.first??.code == .tooLarge)
         #expect(simulation.store.durable.tables.map(\.name) == ["t", "long"])
         #expect(Base.shards(simulation).count == 4)
         // The name is free.
         simulation.request(3, Self.create("more", []))
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(3)] == [nil])
+        #expect(simulation.responses[RequestID(3)] == [nil])
     }
 
     /// Another controller would go on with a creation whose end was never stored.
@@ -125,7 +125,7 @@ import Testing
         }
         #expect(most > 1_000_000)
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(1)] == [nil])
+        #expect(simulation.responses[RequestID(1)] == [nil])
         let upper = try #require(Base.shards(simulation).last)
         simulation.operate(2, .move(upper.id, to: .any))
         simulation.run(for: .seconds(2))
@@ -173,19 +173,19 @@ import Testing
     @Test func aTableOfAnySizeIsDropped() throws {
         let bench = try ControllerBench.threeNodes { $0.deletionsMax = 5 }
         var stored: [MetadataTransaction] = []
-        func answer(_ effects: [ControllerEffect]) {
+        func respond(_ effects: [ControllerEffect]) {
             for case .store(let transaction, _) in effects { stored.append(transaction) }
             for command in effects.commands {
                 let outcome = CommandOutcome(
                     id: command.id, controllerTerm: bench.controller.term, error: nil)
-                answer(bench.step(.outcomes(command.connection, [outcome])))
+                respond(bench.step(.outcomes(command.connection, [outcome])))
             }
         }
         let splits = (1...12 as ClosedRange<UInt8>).map { Self.key($0, 300_000) }
-        answer(bench.step(.tableRequest(RequestID(1), Self.create("wide", splits))))
+        respond(bench.step(.tableRequest(RequestID(1), Self.create("wide", splits))))
         #expect(bench.store.durable.tables.map(\.state) == [.active])
         stored = []
-        answer(bench.step(.tableRequest(RequestID(2), .drop(name: "wide"))))
+        respond(bench.step(.tableRequest(RequestID(2), .drop(name: "wide"))))
         #expect(bench.store.durable.tables.isEmpty && bench.store.durable.shards.isEmpty)
         #expect(bench.controller.tables.isEmpty && bench.controller.shards.isEmpty)
         #expect(stored.count > 3)
@@ -194,7 +194,7 @@ import Testing
 
     /// A controller that takes over in the middle of a drop deletes what is left.
     @Test func aDropInPiecesIsGoneOnWith() {
-        for moment in stride(from: UInt64(0), to: 60, by: 4) {
+        for time in stride(from: UInt64(0), to: 60, by: 4) {
             var options = Base.options()
             options.settings.deletionsMax = 2
             let simulation = ClusterSimulation(seed: 44, options)
@@ -203,11 +203,11 @@ import Testing
                 1, ControllerSimulationTests.create("h", .hash(virtualRanges: 9)))
             simulation.run(for: .seconds(1))
             simulation.request(2, .drop(name: "h"))
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             simulation.crashController()
             simulation.run(for: .seconds(4))
             let state = simulation.store.durable
-            let comment: Comment = "another controller after \(moment) ms"
+            let comment: Comment = "another controller after \(time) ms"
             // The request itself may have been lost.
             let isThere = state.tables.map(\.state) == [.active]
             #expect(isThere || state.tables.isEmpty, comment)

@@ -29,7 +29,7 @@ import Testing
             $0.raisesLevels = true
             change(&$0)
         }
-        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
+        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         simulation.traffic = traffic
         return simulation
     }
@@ -47,7 +47,7 @@ import Testing
     }
 
     private func ask(_ simulation: ClusterSimulation, _ request: OperationRequest) {
-        simulation.operate(UInt64(100 + simulation.operationAnswers.count), request)
+        simulation.operate(UInt64(100 + simulation.operationResponses.count), request)
         simulation.run(for: .milliseconds(100))
     }
 

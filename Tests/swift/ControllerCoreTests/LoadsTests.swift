@@ -18,7 +18,7 @@ import Testing
 
     @Test func whatOwnersCountAddsUp() {
         var loads = Loads()
-        func tell(_ node: UInt32, reads: UInt32, writes: UInt32, at seconds: UInt64) {
+        func send(_ node: UInt32, reads: UInt32, writes: UInt32, at seconds: UInt64) {
             let load = ShardLoad(
                 shard: ShardID(7), epoch: Epoch(1), reads: reads, writes: writes,
                 hottest: [UInt8(node)], hottestPercent: 50)
@@ -27,15 +27,15 @@ import Testing
                 load.operations == 0 ? [] : [load], of: NodeID(node),
                 now: Instant(nanoseconds: 0) + .seconds(seconds))
         }
-        tell(1, reads: 10, writes: 0, at: 1)
-        tell(2, reads: 20, writes: 100, at: 1)
-        tell(1, reads: 15, writes: 0, at: 2)
+        send(1, reads: 10, writes: 0, at: 1)
+        send(2, reads: 20, writes: 100, at: 1)
+        send(1, reads: 15, writes: 0, at: 2)
         #expect(loads.groups[GroupID(1)] == GroupLoad(group: GroupID(1), reads: 35, writes: 100))
         #expect(loads.operations(of: ShardID(7)) == 135 && loads.shards[ShardID(7)]?.hottest == [2])
         // The other one has not been heard for long.
-        tell(1, reads: 15, writes: 0, at: 10)
+        send(1, reads: 15, writes: 0, at: 10)
         #expect(loads.operations(of: GroupID(1)) == 15 && loads.operations(of: ShardID(7)) == 15)
-        tell(1, reads: 0, writes: 0, at: 11)
+        send(1, reads: 0, writes: 0, at: 11)
         #expect(loads.shards.isEmpty)
     }
 
@@ -59,15 +59,15 @@ import Testing
         #expect([1, 5].map { loads.operations(of: GroupID($0)) } == [600, 400])
 
         // Its leader may tell of the time before; later it knows better.
-        func tell(after seconds: UInt64) {
+        func send(after seconds: UInt64) {
             loads.take(
                 LoadReport(
                     groups: [GroupLoad(group: GroupID(5), reads: 0, writes: 0)], shards: []),
                 of: NodeID(2), now: start + .seconds(seconds), isElsewhere: { $0 == ShardID(1) })
         }
-        tell(after: 1)
+        send(after: 1)
         #expect(loads.operations(of: ShardID(2)) == 400)
-        tell(after: 4)
+        send(after: 4)
         #expect([1, 2].map { loads.operations(of: ShardID($0)) } == [400, 0])
     }
 }

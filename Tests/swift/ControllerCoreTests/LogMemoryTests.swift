@@ -14,9 +14,9 @@ import Testing
             term: Term(term), lastTerm: Term(term), lastIndex: LogIndex(matches[0]),
             commit: LogIndex(applied), applied: LogIndex(applied), leader: ReplicaID(1),
             isServing: true,
-            members: matches.enumerated().map { place, match in
+            members: matches.enumerated().map { index, match in
                 MemberReport(
-                    replica: ReplicaID(UInt32(place + 1)), role: .voter, match: LogIndex(match),
+                    replica: ReplicaID(UInt32(index + 1)), role: .voter, match: LogIndex(match),
                     snapshotBytes: nil)
             })
     }

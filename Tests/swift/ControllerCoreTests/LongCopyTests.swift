@@ -20,14 +20,14 @@ private final class CopyBench {
     var slowDisks: Set<UInt32> = []
     private let nodes: ClosedRange<UInt32>
 
-    init(spares: UInt32 = 1, level: FormatVersion = .sixth, replaces: Bool = true) throws {
+    init(spares: UInt32 = 1, formatVersion: FormatVersion = .sixth, replaces: Bool = true) throws {
         bench = try ControllerBench.threeNodes { $0.repairs = false }
         nodes = 1...3 + spares
         for node in nodes.dropFirst(3) {
             bench.register(
                 UInt64(node), ControllerBench.registration("node-\(node)", isSpare: true))
         }
-        bench.controller.rise = FormatUpgrade(level: level)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         pass(1)
         if replaces { ask(.replace(node: "node-3", group: GroupID(1), with: "node-4")) }
         pass(1)
@@ -85,29 +85,29 @@ private final class CopyBench {
 
 @Suite struct LongCopyTests {
     @Test(arguments: [FormatVersion.fifth, .sixth])
-    func aPauseReachesTheLeaderAndDoesNotTimeOut(level: FormatVersion) throws {
-        let cluster = try CopyBench(level: level)
+    func aPauseReachesTheLeaderAndDoesNotTimeOut(formatVersion: FormatVersion) throws {
+        let cluster = try CopyBench(formatVersion: formatVersion)
         let hold = NodeCommand.Action.holdFill(GroupID(1), ReplicaID(4))
         cluster.ask(.pause(OperationID(1)))
         let holds = cluster.pass(60).count { $0 == hold }
-        #expect(holds == (level == .sixth ? 60 : 0))
+        #expect(holds == (formatVersion == .sixth ? 60 : 0))
         cluster.ask(.resume(OperationID(1)))
         #expect(!cluster.pass(20).contains(hold))
         #expect(cluster.step == .catchingUp)
     }
 
     @Test(arguments: [FormatVersion.fifth, .sixth])
-    func aNewReplicaIsToldItsHealthySources(level: FormatVersion) throws {
-        let cluster = try CopyBench(level: level)
+    func aNewReplicaIsToldItsHealthySources(formatVersion: FormatVersion) throws {
+        let cluster = try CopyBench(formatVersion: formatVersion)
         func sources(after seconds: Int) -> [UInt32]? {
             cluster.pass(seconds).compactMap { action -> [UInt32]? in
                 guard case .fillFrom(_, _, let nodes) = action else { return nil }
                 return nodes.map(\.rawValue).sorted()
             }.last
         }
-        #expect(sources(after: 2) == (level == .sixth ? [1, 2] : nil))
+        #expect(sources(after: 2) == (formatVersion == .sixth ? [1, 2] : nil))
         cluster.silent = [2]
-        #expect(sources(after: 10) == (level == .sixth ? [1] : nil))
+        #expect(sources(after: 10) == (formatVersion == .sixth ? [1] : nil))
     }
 
     @Test func theOnlySpareMayReboot() throws {
@@ -273,16 +273,16 @@ private final class CopyBench {
     @Test func aShortCopyIsEstimatedFromItsFirstReport() {
         func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(milliseconds) }
         var progress = CopyProgress(began: at(0))
-        #expect(progress.pace(now: at(400)) == nil && progress.bytes(ofRecords: 200) == nil)
+        #expect(progress.speed(now: at(400)) == nil && progress.bytes(ofRecords: 200) == nil)
         progress.reach(50_000_000, records: 50, now: at(500))
         #expect(progress.bytes(ofRecords: 200) == 200_000_000)
-        #expect(progress.pace(now: at(500))?.bytesPerSecond == 100_000_000)
+        #expect(progress.speed(now: at(500))?.bytesPerSecond == 100_000_000)
         #expect(progress.unreportedTime(now: at(800)) == .milliseconds(300))
         #expect(
             progress.unreportedTime(now: at(5_000)) == .milliseconds(500), "it may have stalled")
         progress.interrupt()
         progress.reach(60_000_000, now: at(9_000))
-        #expect(progress.pace(now: at(9_000)) == nil)
+        #expect(progress.speed(now: at(9_000)) == nil)
     }
 
     @Test func aBriefSlowdownHardlyChangesTheRateOfALongCopy() throws {
@@ -297,16 +297,16 @@ private final class CopyBench {
     @Test func plansCountVerificationAndParallelDisks() {
         var rates = CopyRates()
         #expect(rates.seconds(toMove: 1 << 30) == nil)
-        let pace = CopySpeed(bytesPerSecond: 32 << 20)
-        (rates.move, rates.fill) = (pace, pace)
+        let speed = CopySpeed(bytesPerSecond: 32 << 20)
+        (rates.move, rates.fill) = (speed, speed)
         #expect(rates.seconds(toMove: 1 << 30) == 45)
-        rates.didVerify(256 << 20, copiedAt: pace, in: .seconds(1))
-        rates.didVerify(1_000, copiedAt: pace, in: .seconds(1))
+        rates.didVerify(256 << 20, copiedAt: speed, in: .seconds(1))
+        rates.didVerify(1_000, copiedAt: speed, in: .seconds(1))
         #expect(rates.seconds(toMove: 1 << 30) == 36)
         rates.move?.isThrottled = true
         #expect(rates.seconds(toMove: 1 << 30) == 45)
         rates.didVerify(1 << 30, copiedAt: rates.move, in: .seconds(16))
-        rates.move = pace
+        rates.move = speed
         #expect(rates.seconds(toMove: 1 << 30) == 36, "a throttled verification is no sample")
         let disks: [UInt8] = [0, 1, 2, 0]
         let plans = disks.map {

@@ -15,9 +15,9 @@ import ValueCore
 
 extension ClusterSimulation {
     /// What the nodes that run answer.
-    func holdings(mapRevision: Revision = .none) -> [NodeHoldings] {
+    func holdings(mapRevision: Revision = .none) -> [NodeInventory] {
         nodes.filter { $0.isRunning && $0.id != .none }.map { node in
-            var holdings = NodeHoldings(
+            var inventory = NodeInventory(
                 cluster: node.cluster,
                 node: Node(
                     id: node.id, name: node.name, rpcAddress: "\(node.name):7000",
@@ -26,17 +26,17 @@ extension ClusterSimulation {
                 controllerTerm: node.seenControllerTerm, isControlled: false,
                 mapRevision: mapRevision, nodes: [], tables: [], groups: [])
             if mapRevision != .none {
-                holdings.nodes = Array(follower.nodes.elements)
-                holdings.tables = Array(follower.tables.elements)
+                inventory.nodes = Array(follower.nodes.elements)
+                inventory.tables = Array(follower.tables.elements)
             }
-            holdings.replicas = node.replicas.map { replica($0) }
-            return holdings
+            inventory.replicas = node.replicas.map { replica($0) }
+            return inventory
         }
     }
 
-    private func replica(_ replica: SimulatedReplica) -> ReplicaHolding {
+    private func replica(_ replica: SimulatedReplica) -> ReplicaInventory {
         let group = fleet.groups[replica.group]
-        return ReplicaHolding(
+        return ReplicaInventory(
             group: replica.group, replica: replica.id, engine: replica.engine, disk: 0,
             isServing: group?.leader == replica.id, term: replica.log.term,
             applied: group?.index ?? .none,
@@ -45,7 +45,7 @@ extension ClusterSimulation {
                     replica: voter, node: nodes.first { $0.holds(voter) }?.id ?? .none, disk: 0)
             },
             learners: group?.learners.map(\.place.replica) ?? [],
-            shards: states[replica.group]?.state.holdings ?? [])
+            shards: states[replica.group]?.state.inventories ?? [])
     }
 
     /// All controllers are lost. What they had sent still arrives.
@@ -56,10 +56,11 @@ extension ClusterSimulation {
 
     /// New controllers begin with what was recovered from `older`.
     func rebuild(
-        from older: MetadataSnapshot, holdings: [NodeHoldings]? = nil
+        from older: MetadataSnapshot, inventories: [NodeInventory]? = nil
     ) throws -> RecoveredMetadata {
         let recovered = try MetadataRecovery.recover(
-            older: older.records, revision: older.revision, holdings: holdings ?? self.holdings(),
+            older: older.records, revision: older.revision,
+            inventories: inventories ?? self.holdings(),
             clock: 1_800_000_000_000, origin: "a test", request: .test)
         #expect(!recovered.findings.contains { $0.kind == "refused" }, "\(recovered.findings)")
         var rebuilt = SimulatedStore()
@@ -124,7 +125,7 @@ extension MetadataRecovery.Request {
         simulation.loseControllers()
         let book = Revision(truth.term.rawValue << 32 + 99)
         let recovered = try simulation.rebuild(
-            from: older, holdings: simulation.holdings(mapRevision: book))
+            from: older, inventories: simulation.holdings(mapRevision: book))
         #expect(recovered.unconfirmed == [])
         #expect(recovered.findings.allSatisfy { $0.kind == "changed" }, "\(recovered.findings)")
         #expect(recovered.findings.contains { $0.text.contains("table gone") })
@@ -145,33 +146,33 @@ extension MetadataRecovery.Request {
     }
 
     /// Every moment of a split, a move and a merge: what was under way goes on, or never began.
-    @Test(arguments: 0..<60) func whateverIsUnderWayIsSeenThrough(moment: UInt64) throws {
-        let (simulation, older) = Self.cluster(seed: 100 + moment)
+    @Test(arguments: 0..<60) func whateverIsUnderWayIsSeenThrough(time: UInt64) throws {
+        let (simulation, older) = Self.cluster(seed: 100 + time)
         simulation.operate(
             1, .split(SplitRequest(table: "t", at: Bytes("f".utf8), to: .group(GroupID(2)))))
         simulation.operate(2, .move(ShardID(2), to: .group(GroupID(1))))
-        simulation.run(for: .milliseconds(moment * 7))
-        if moment % 3 == 0 { simulation.operate(3, .cancel(OperationID(2))) }
-        simulation.run(for: .milliseconds(moment % 5))
-        let comment: Comment = "moment \(moment)"
+        simulation.run(for: .milliseconds(time * 7))
+        if time % 3 == 0 { simulation.operate(3, .cancel(OperationID(2))) }
+        simulation.run(for: .milliseconds(time % 5))
+        let comment: Comment = "moment \(time)"
         simulation.loseControllers()
-        _ = try simulation.rebuild(from: moment % 2 == 0 ? older : simulation.store.snapshot)
+        _ = try simulation.rebuild(from: time % 2 == 0 ? older : simulation.store.snapshot)
         simulation.run(for: .seconds(20))
         ControllerSimulationTests.expectConverged(simulation, comment)
     }
 
     /// A replacement that had come as far as it had.
-    @Test(arguments: 0..<30) func aReplacementUnderWayLeavesNothingBehind(moment: UInt64) throws {
-        let (simulation, older) = Self.cluster(seed: 300 + moment)
+    @Test(arguments: 0..<30) func aReplacementUnderWayLeavesNothingBehind(time: UInt64) throws {
+        let (simulation, older) = Self.cluster(seed: 300 + time)
         let placement = try #require(
             simulation.store.durable.groups.first?.group.placements.first)
         let name = try #require(simulation.nodes.first { $0.id == placement.node }?.name)
         simulation.operate(1, .replace(node: name, group: GroupID(1), with: nil))
-        simulation.run(for: .milliseconds(moment * 40))
+        simulation.run(for: .milliseconds(time * 40))
         simulation.loseControllers()
         _ = try simulation.rebuild(from: older)
         simulation.run(for: .seconds(30))
-        ControllerSimulationTests.expectConverged(simulation, "moment \(moment)")
+        ControllerSimulationTests.expectConverged(simulation, "moment \(time)")
     }
 
     @Test func aNodeThatWasBeingEmptiedIsFreeAgain() throws {
@@ -222,7 +223,7 @@ extension MetadataRecovery.Request {
         simulation.loseControllers()
         let recovered = try simulation.rebuild(
             from: MetadataSnapshot(revision: .none, records: []),
-            holdings: simulation.holdings(mapRevision: Revision(1 << 32 + 5)))
+            inventories: simulation.holdings(mapRevision: Revision(1 << 32 + 5)))
         #expect(recovered.findings.allSatisfy { $0.kind == "changed" }, "\(recovered.findings)")
         simulation.run(for: .seconds(10))
         let state = simulation.store.durable
@@ -239,12 +240,13 @@ extension MetadataRecovery.Request {
         let left = shards.filter { $0.group == GroupID(1) }
         #expect(!left.isEmpty && left.count < shards.count)
         simulation.loseControllers()
-        var holdings = simulation.holdings(mapRevision: Revision(1 << 40))
-        for index in holdings.indices {
-            holdings[index].replicas.removeAll { $0.group != GroupID(1) }
+        var inventories = simulation.holdings(mapRevision: Revision(1 << 40))
+        for index in inventories.indices {
+            inventories[index].replicas.removeAll { $0.group != GroupID(1) }
         }
         let recovered = try MetadataRecovery.recover(
-            older: [], revision: older.revision, holdings: holdings, clock: 1, origin: "a test",
+            older: [], revision: older.revision, inventories: inventories, clock: 1,
+            origin: "a test",
             request: .test)
         let state = try DurableState(
             MetadataSnapshot(revision: .none, records: recovered.records))
@@ -259,7 +261,7 @@ extension MetadataRecovery.Request {
         options.raisesLevels = true
         let simulation = ClusterSimulation(seed: 9, options)
         simulation.run(for: .seconds(3))
-        simulation.request(1, ControllerSimulationTests.create(Table.ofNames))
+        simulation.request(1, ControllerSimulationTests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
         let older = simulation.store.snapshot
         let hash = NewValue(kind: .hash, content: [1, 2, 0x61, 0x31])
@@ -277,12 +279,12 @@ extension MetadataRecovery.Request {
         simulation.loseControllers()
         simulation.lostPerMille = 0
         let book = Revision(simulation.store.durable.term.rawValue << 32 + 99)
-        let holdings = simulation.holdings(mapRevision: book)
-        #expect(holdings.first?.tables.map(\.state) == [.active, .creating])
-        _ = try simulation.rebuild(from: older, holdings: holdings)
+        let inventories = simulation.holdings(mapRevision: book)
+        #expect(inventories.first?.tables.map(\.state) == [.active, .creating])
+        _ = try simulation.rebuild(from: older, inventories: inventories)
         simulation.run(for: .seconds(20))
         #expect(simulation.names["user:1"] == hash)
-        #expect(simulation.store.durable.tables.map(\.name) == [Table.ofNames])
+        #expect(simulation.store.durable.tables.map(\.name) == [Table.keyspace])
         ControllerSimulationTests.expectConverged(simulation, "a hash that is none")
     }
 
@@ -292,7 +294,7 @@ extension MetadataRecovery.Request {
         let shard = Shard(
             id: ShardID(900), table: TableID(900), range: .all, group: GroupID(1),
             epoch: Epoch(1), state: .creating)
-        let records = ArchivedRecords(cluster: 1, table: TableID(1), moment: .zero)
+        let records = ArchivedRecords(cluster: 1, table: TableID(1), recoveryPoint: .zero)
         let outcome = simulation.applyShardCommand(
             .restore(shard, .range, from: records), in: GroupID(1))
         #expect(outcome.error == nil)
@@ -323,9 +325,9 @@ extension MetadataRecovery.Request {
     @Test func aTableThatWasBeingDroppedIsSaidToBeOne() throws {
         let (simulation, older) = Self.cluster(seed: 8)
         simulation.loseControllers()
-        var holdings = simulation.holdings(mapRevision: Revision(1 << 40))
-        for index in holdings.indices { holdings[index].tables.removeAll { $0.name == "t" } }
-        let recovered = try simulation.rebuild(from: older, holdings: holdings)
+        var inventories = simulation.holdings(mapRevision: Revision(1 << 40))
+        for index in inventories.indices { inventories[index].tables.removeAll { $0.name == "t" } }
+        let recovered = try simulation.rebuild(from: older, inventories: inventories)
         let said = recovered.findings.filter { $0.text.contains("may have been dropped") }
         #expect(said.map(\.kind) == ["changed"] && said.first?.text.contains("table t ") == true)
         #expect(simulation.store.durable.tables.contains { $0.name == "t" })
@@ -337,15 +339,16 @@ extension MetadataRecovery.Request {
         let group = try #require(simulation.store.durable.groups.first?.group)
         let lost = try #require(group.placements.last?.replica)
         simulation.loseControllers()
-        var holdings = simulation.holdings(mapRevision: Revision(1 << 40))
-        for index in holdings.indices {
-            holdings[index].replicas.removeAll { $0.replica == lost }
-            for replica in holdings[index].replicas.indices {
-                holdings[index].replicas[replica].voters.removeAll { $0.replica == lost }
+        var inventories = simulation.holdings(mapRevision: Revision(1 << 40))
+        for index in inventories.indices {
+            inventories[index].replicas.removeAll { $0.replica == lost }
+            for replica in inventories[index].replicas.indices {
+                inventories[index].replicas[replica].voters.removeAll { $0.replica == lost }
             }
         }
         let recovered = try MetadataRecovery.recover(
-            older: hasOlder ? older.records : [], revision: older.revision, holdings: holdings,
+            older: hasOlder ? older.records : [], revision: older.revision,
+            inventories: inventories,
             clock: 1, origin: "a test", request: .test)
         let state = try DurableState(
             MetadataSnapshot(revision: .none, records: recovered.records))
@@ -358,15 +361,19 @@ extension MetadataRecovery.Request {
         let (simulation, older) = Self.cluster(seed: 9)
         simulation.loseControllers()
         func level(_ records: [MetadataRecord], of node: UInt8) throws -> FormatVersion? {
-            var holdings = simulation.holdings()
-            holdings[0].level = node
+            var inventories = simulation.holdings()
+            inventories[0].formatVersion = node
             let recovered = try MetadataRecovery.recover(
-                older: records, revision: older.revision, holdings: holdings, clock: 1,
+                older: records, revision: older.revision, inventories: inventories, clock: 1,
                 origin: "a test", request: .test)
             guard !recovered.findings.contains(where: { $0.kind == "refused" }) else { return nil }
-            let rise = try FormatUpgrade { key in recovered.records.first { $0.key == key }?.value }
-            #expect(rise == FormatUpgrade(level: rise.level), "no upgrade is under way")
-            return rise.level
+            let formatUpgrade = try FormatUpgrade { key in
+                recovered.records.first { $0.key == key }?.value
+            }
+            #expect(
+                formatUpgrade == FormatUpgrade(formatVersion: formatUpgrade.formatVersion),
+                "no upgrade is under way")
+            return formatUpgrade.formatVersion
         }
         let closing = MetadataRecord(
             key: FormatUpgrade.closingKey, value: Bytes("7".utf8), createRevision: Revision(1),
@@ -385,13 +392,15 @@ extension MetadataRecovery.Request {
         let (simulation, older) = Self.cluster(seed: 9)
         let group = try #require(simulation.store.durable.groups.last?.group)
         simulation.loseControllers()
-        var holdings = simulation.holdings()
-        for index in holdings.indices {
-            holdings[index].replicas.removeAll { $0.group == group.id }
+        var inventories = simulation.holdings()
+        for index in inventories.indices {
+            inventories[index].replicas.removeAll { $0.group == group.id }
         }
-        holdings.removeAll { holding in group.placements.contains { $0.node == holding.node.id } }
+        inventories.removeAll { inventory in
+            group.placements.contains { $0.node == inventory.node.id }
+        }
         let recovered = try MetadataRecovery.recover(
-            older: older.records, revision: older.revision, holdings: holdings, clock: 1,
+            older: older.records, revision: older.revision, inventories: inventories, clock: 1,
             origin: "a test", request: .test)
         #expect(recovered.unconfirmed.contains(group.id))
         #expect(
@@ -410,16 +419,16 @@ extension MetadataRecovery.Request {
     @Test func replicasWithoutALeaderProveNothing() throws {
         let (simulation, older) = Self.cluster(seed: 13)
         simulation.loseControllers()
-        var holdings = simulation.holdings()
-        for node in holdings.indices {
-            for index in holdings[node].replicas.indices {
-                holdings[node].replicas[index].isServing = false
-                holdings[node].replicas[index].applied = LogIndex(0)
-                holdings[node].replicas[index].shards = []
+        var inventories = simulation.holdings()
+        for node in inventories.indices {
+            for index in inventories[node].replicas.indices {
+                inventories[node].replicas[index].isServing = false
+                inventories[node].replicas[index].applied = LogIndex(0)
+                inventories[node].replicas[index].shards = []
             }
         }
         let recovered = try MetadataRecovery.recover(
-            older: older.records, revision: older.revision, holdings: holdings, clock: 1,
+            older: older.records, revision: older.revision, inventories: inventories, clock: 1,
             origin: "a test", request: .test)
         #expect(recovered.unconfirmed.count == 2)
         #expect(recovered.findings.count { $0.kind == "incomplete" } == 2, "\(recovered.findings)")
@@ -452,7 +461,7 @@ extension MetadataRecovery.Request {
         older.sort { compareBytes($0.key, $1.key) < 0 }
         for (older, first) in [(older, UInt64(3)), ([], 1)] {
             let records = try MetadataRecovery.recover(
-                older: older, revision: snapshot.revision, holdings: simulation.holdings(),
+                older: older, revision: snapshot.revision, inventories: simulation.holdings(),
                 clock: 7, origin: "a test", request: .test
             ).records
             let trail = AuditTrail(
@@ -474,15 +483,15 @@ extension MetadataRecovery.Request {
     @Test(arguments: [false, true]) func aReversalContinuesAsCancelled(isWhole: Bool) throws {
         let (simulation, older) = Self.cluster(seed: 10)
         simulation.loseControllers()
-        var holdings = simulation.holdings()
-        for node in holdings.indices {
-            for index in holdings[node].replicas.indices
-            where holdings[node].replicas[index].group == GroupID(1) {
-                holdings[node].replicas[index].shards[0].standing = .fenced(
+        var inventories = simulation.holdings()
+        for node in inventories.indices {
+            for index in inventories[node].replicas.indices
+            where inventories[node].replicas[index].group == GroupID(1) {
+                inventories[node].replicas[index].shards[0].standing = .fenced(
                     to: GroupID(2), isWhole: isWhole)
             }
         }
-        _ = try simulation.rebuild(from: older, holdings: holdings)
+        _ = try simulation.rebuild(from: older, inventories: inventories)
         let move = try #require(simulation.store.durable.operations.last { $0.kind == .move })
         #expect(move.step == .switching && move.isCancelled == !isWhole)
     }
@@ -490,18 +499,18 @@ extension MetadataRecovery.Request {
     @Test func aShardThatTwoGroupsServeIsRefused() throws {
         let (simulation, older) = Self.cluster(seed: 10)
         simulation.loseControllers()
-        var holdings = simulation.holdings()
+        var inventories = simulation.holdings()
         let shard = try #require(simulation.states[GroupID(1)]?.state.shards.elements.first)
-        for node in holdings.indices {
-            for index in holdings[node].replicas.indices
-            where holdings[node].replicas[index].group == GroupID(2) {
-                holdings[node].replicas[index].shards.append(
-                    ShardHolding(
+        for node in inventories.indices {
+            for index in inventories[node].replicas.indices
+            where inventories[node].replicas[index].group == GroupID(2) {
+                inventories[node].replicas[index].shards.append(
+                    ShardInventory(
                         shard: shard.shard, partitioning: shard.partitioning, standing: .owned))
             }
         }
         let recovered = try MetadataRecovery.recover(
-            older: older.records, revision: older.revision, holdings: holdings, clock: 1,
+            older: older.records, revision: older.revision, inventories: inventories, clock: 1,
             origin: "a test", request: .test)
         #expect(
             recovered.findings.contains {
@@ -511,11 +520,11 @@ extension MetadataRecovery.Request {
 
     @Test func nodesOfAnotherClusterAndControllersThatActAreRefused() throws {
         let (simulation, older) = Self.cluster(seed: 11)
-        var holdings = simulation.holdings()
-        holdings[0].cluster += 1
-        holdings[1].isControlled = true
+        var inventories = simulation.holdings()
+        inventories[0].cluster += 1
+        inventories[1].isControlled = true
         let refused = try MetadataRecovery.recover(
-            older: older.records, revision: older.revision, holdings: holdings, clock: 1,
+            older: older.records, revision: older.revision, inventories: inventories, clock: 1,
             origin: "a test", request: .test
         ).findings.filter { $0.kind == "refused" }
         #expect(refused.count == 2, "\(refused)")
@@ -532,7 +541,7 @@ extension MetadataRecovery.Request {
         #expect(try DurableState(older).nodes.allSatisfy { $0.id != id })
         simulation.loseControllers()
         let others = simulation.holdings().filter { $0.node.id != id }
-        _ = try simulation.rebuild(from: older, holdings: others)
+        _ = try simulation.rebuild(from: older, inventories: others)
         simulation.run(for: .seconds(5))
         #expect(simulation.nodes[last].id == id && simulation.shells[last].isAdmitted)
         #expect(

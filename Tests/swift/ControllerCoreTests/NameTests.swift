@@ -21,7 +21,7 @@ import ValueCore
     private func workload(_ simulation: ClusterSimulation) {
         simulation.run(for: .seconds(3))
         simulation.request(1, Tests.create("a", splits: ["m"]))
-        simulation.request(2, Tests.create(Table.ofNames, ifMissing: true))
+        simulation.request(2, Tests.create(Table.keyspace, ifMissing: true))
         simulation.request(3, Tests.create("b"))
         simulation.run(for: .seconds(1))
         simulation.request(4, .drop(name: "a"))
@@ -37,7 +37,7 @@ import ValueCore
         let simulation = Self.cluster(1)
         workload(simulation)
         for request in 1...7 as ClosedRange<UInt64> {
-            #expect(simulation.answers[RequestID(request)] == [nil], "request \(request)")
+            #expect(simulation.responses[RequestID(request)] == [nil], "request \(request)")
         }
         let state = simulation.store.durable
         #expect(state.tables.map(\.name).sorted() == ["_keys", "a", "b", "c", "user:1"])
@@ -55,8 +55,8 @@ import ValueCore
         workload(simulation)
         #expect(simulation.names["b"] != nil)
         simulation.request(8, .drop(name: "b"))
-        simulation.run(for: .seconds(1)) { simulation.answers[RequestID(8)] != nil }
-        #expect(simulation.answers[RequestID(8)] == [nil] && simulation.names["b"] == nil)
+        simulation.run(for: .seconds(1)) { simulation.responses[RequestID(8)] != nil }
+        #expect(simulation.responses[RequestID(8)] == [nil] && simulation.names["b"] == nil)
     }
 
     @Test func claimsOutlastACrashAtEveryStoredStep() {
@@ -69,7 +69,7 @@ import ValueCore
     @Test func aNameWithAValueIsNoTables() {
         let simulation = Self.cluster(2)
         simulation.run(for: .seconds(3))
-        simulation.request(1, Tests.create(Table.ofNames))
+        simulation.request(1, Tests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
         simulation.names["text"] = NewValue(content: [1])
         simulation.names["user:1"] = NewValue(kind: .hash, content: [1, 2, 0x61, 0x31])
@@ -78,9 +78,9 @@ import ValueCore
         simulation.request(4, .grow(name: "text"))
         simulation.request(5, .grow(name: "no table"))
         simulation.run(for: .seconds(1))
-        let codes = (2...5).map { simulation.answers[RequestID($0)]?.first??.code }
+        let codes = (2...5).map { simulation.responses[RequestID($0)]?.first??.code }
         #expect(codes == [.wrongKind, .tableExists, .wrongKind, .refused])
-        #expect(simulation.store.durable.tables.map(\.name) == [Table.ofNames])
+        #expect(simulation.store.durable.tables.map(\.name) == [Table.keyspace])
         #expect(simulation.names["text"]?.kind == .string && simulation.names["user:1"] != nil)
         Tests.expectConverged(simulation, "names with values")
     }
@@ -90,14 +90,14 @@ import ValueCore
     @Test func aHashThatIsDeletedBeforeItGrowsLeavesNoTable() {
         let simulation = Self.cluster(4)
         simulation.run(for: .seconds(3))
-        simulation.request(1, Tests.create(Table.ofNames))
+        simulation.request(1, Tests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
         simulation.names["user:1"] = Self.hash
         simulation.request(2, .grow(name: "user:1"))
         simulation.names["user:1"] = nil
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(2)]?.first??.code == .tableNotFound)
-        #expect(simulation.store.durable.tables.map(\.name) == [Table.ofNames])
+        #expect(simulation.responses[RequestID(2)]?.first??.code == .tableNotFound)
+        #expect(simulation.store.durable.tables.map(\.name) == [Table.keyspace])
         #expect(simulation.names.isEmpty)
         Tests.expectConverged(simulation, "no hash")
     }
@@ -109,7 +109,7 @@ import ValueCore
         options.settings.commandTimeout = .seconds(5)
         let simulation = ClusterSimulation(seed: 6, options)
         simulation.run(for: .seconds(3))
-        simulation.request(1, Tests.create(Table.ofNames))
+        simulation.request(1, Tests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
         let names = try #require(simulation.store.durable.shards.first)
         simulation.names["user:1"] = Self.hash
@@ -121,9 +121,9 @@ import ValueCore
         simulation.operate(3, .move(names.id, to: .any))
         simulation.run(for: .seconds(3))
         #expect(simulation.store.durable.shards.first?.group != names.group)
-        #expect(simulation.answers[RequestID(2)] == nil)
+        #expect(simulation.responses[RequestID(2)] == nil)
         simulation.run(for: .seconds(4))
-        #expect(simulation.answers[RequestID(2)] == [nil])
+        #expect(simulation.responses[RequestID(2)] == [nil])
         #expect(simulation.store.durable.tables.map(\.name).sorted() == ["_keys", "user:1"])
         Tests.expectConverged(simulation, "a name that moved")
     }
@@ -139,13 +139,13 @@ import ValueCore
             simulation.request(number, Tests.create("t\(number)"))
         }
         simulation.run(for: .seconds(2))
-        simulation.request(101, Tests.create(Table.ofNames))
+        simulation.request(101, Tests.create(Table.keyspace))
         simulation.run(for: .seconds(1)) { !simulation.names.isEmpty }
         simulation.request(102, .drop(name: "t40"))
         simulation.request(103, Tests.create("t40"))
         simulation.run(for: .seconds(2))
         for request in 101...103 as ClosedRange<UInt64> {
-            #expect(simulation.answers[RequestID(request)] == [nil], "request \(request)")
+            #expect(simulation.responses[RequestID(request)] == [nil], "request \(request)")
         }
         Tests.expectConverged(simulation, "a table of the same name")
     }
@@ -153,16 +153,16 @@ import ValueCore
     @Test func withoutTheTableOfNamesAllNamesAreFree() {
         let simulation = Self.cluster(3)
         workload(simulation)
-        simulation.request(8, .drop(name: Table.ofNames))
+        simulation.request(8, .drop(name: Table.keyspace))
         simulation.request(9, .drop(name: "b"))
         simulation.request(10, Tests.create("d"))
         simulation.run(for: .seconds(1))
-        #expect((8...10).allSatisfy { simulation.answers[RequestID($0)] == [nil] })
+        #expect((8...10).allSatisfy { simulation.responses[RequestID($0)] == [nil] })
         // The next one begins without records.
         simulation.names = [:]
-        simulation.request(11, Tests.create(Table.ofNames))
+        simulation.request(11, Tests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(11)] == [nil])
+        #expect(simulation.responses[RequestID(11)] == [nil])
         Tests.expectConverged(simulation, "a new table of names")
     }
 

@@ -201,9 +201,9 @@ private final class Network {
         for _ in 0..<10 {
             _ = probation.noteNetworkFault(now: now)
             now = now + .seconds(pause)
-            probation.noteFailure(now: now)
+            probation.recordFailure(now: now)
             now = now + .seconds(3)
-            _ = probation.advance(now: now, isIll: false) { 0 }
+            _ = probation.advance(now: now, isDegraded: false) { 0 }
         }
         #expect(probation.score == score && probation.isReplacementDue == (score > 0))
     }

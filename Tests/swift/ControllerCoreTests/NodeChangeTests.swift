@@ -18,7 +18,7 @@ import Testing
     }
 
     private func succeeded(_ simulation: ClusterSimulation, _ number: UInt64) -> Bool {
-        if case .success = simulation.operationAnswers[RequestID(number)] { true } else { false }
+        if case .success = simulation.operationResponses[RequestID(number)] { true } else { false }
     }
 
     private func placed(_ simulation: ClusterSimulation, on index: Int) -> Int {
@@ -205,12 +205,12 @@ import Testing
         }
         let atOnce = lasts(seed: 37) { simulation in
             set(simulation)
-            simulation.tellClock()
+            simulation.sendClock()
         }
         #expect(120...121 ~= atOnce)
         let andLater = lasts(seed: 37) { simulation in
             set(simulation)
-            simulation.tellClock()
+            simulation.sendClock()
             simulation.run(for: .seconds(15))
             simulation.crashController()
         }

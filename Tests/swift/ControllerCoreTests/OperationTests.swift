@@ -34,8 +34,8 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.operate(1, .replace(node: name, group: nil, with: nil))
         simulation.run(for: .seconds(8))
-        let answer = try #require(simulation.operationAnswers[RequestID(1)])
-        let id = try answer.get()
+        let response = try #require(simulation.operationResponses[RequestID(1)])
+        let id = try response.get()
         let operations = simulation.store.durable.operations
         #expect(operations.first { $0.id == id }?.step == .done)
         #expect(operations.count { $0.kind == .replaceReplica && $0.step == .done } == 2)
@@ -144,12 +144,12 @@ import Testing
 
     @Test func cancelsAtEveryMoment() {
         let moments = Array(0..<40) + stride(from: UInt64(40), to: 1_500, by: 20)
-        let seen = EveryMoment.cancel(at: moments, settling: .seconds(8)) { moment in
+        let seen = EveryMoment.cancel(at: moments, settling: .seconds(8)) { time in
             let simulation = ClusterSimulation(seed: 3, options())
             simulation.run(for: .seconds(4))
             simulation.operate(
                 1, .replace(node: "node-2", group: GroupID(1), with: "node-4"))
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             return simulation
         } check: { simulation, operation, comment in
             let isDone = operation?.step == .done
@@ -248,8 +248,8 @@ import Testing
         simulation.operate(2, .configure(name: "rebalance", value: "propose"))
         simulation.operate(3, .setSpare(node: "node-2", staysSpare))
         simulation.run(for: .seconds(1))
-        let answer = try #require(simulation.operationAnswers[RequestID(3)])
-        _ = try answer.get()
+        let response = try #require(simulation.operationResponses[RequestID(3)])
+        _ = try response.get()
         simulation.crashController()
         simulation.run(for: .seconds(25))
         #expect(isSpare(simulation, 1) == staysSpare)
@@ -470,12 +470,12 @@ import Testing
         simulation.operate(1, .replace(node: "node-1", group: GroupID(1), with: "node-4"))
         simulation.run(for: .seconds(8))
         simulation.operate(2, .replace(node: "node-1", group: GroupID(2), with: "node-4"))
-        simulation.run(for: .seconds(1)) { simulation.operationAnswers[RequestID(2)] != nil }
-        let coming = try #require(simulation.operationAnswers[RequestID(2)]).get()
+        simulation.run(for: .seconds(1)) { simulation.operationResponses[RequestID(2)] != nil }
+        let coming = try #require(simulation.operationResponses[RequestID(2)]).get()
         simulation.operate(3, .pause(coming))
         simulation.operate(4, .drain(node: "node-4"))
         simulation.run(for: .seconds(10))
-        let drain = try #require(simulation.operationAnswers[RequestID(4)]).get()
+        let drain = try #require(simulation.operationResponses[RequestID(4)]).get()
         #expect(placed(simulation, on: 3) == [])
         let note = simulation.controller?.operations[drain]?.note
         #expect(Golden.mismatch(note, "drain waits for a copy") == nil)

@@ -131,8 +131,8 @@ import Testing
         #expect(repaired.goodCopies.values.allSatisfy { $0 == 3 }, comment)
         ControllerSimulationTests.expectConverged(repaired, comment)
         for record in repaired.store.durable.groups where outage != .disksFill {
-            let zones = record.group.placements.map { place in
-                repaired.nodes.first { $0.id == place.node }?.zone ?? ""
+            let zones = record.group.placements.map { placement in
+                repaired.nodes.first { $0.id == placement.node }?.zone ?? ""
             }
             #expect(Set(zones).count == 3, comment)
         }

@@ -46,7 +46,7 @@ import Testing
     private static func owners(_ simulation: ClusterSimulation, on index: Int) -> Int {
         let node = simulation.nodes[index].id
         return simulation.store.durable.groups.count { record in
-            !record.group.isLed && record.group.placements.contains { $0.node == node }
+            !record.group.isRaftGroup && record.group.placements.contains { $0.node == node }
         }
     }
 
@@ -58,9 +58,9 @@ import Testing
 
     @Test func everyNodeGetsItsPartOfATable() {
         let simulation = Self.cluster(seed: 1, nodes: 5)
-        #expect(simulation.answers[RequestID(1)] == [nil])
+        #expect(simulation.responses[RequestID(1)] == [nil])
         let state = simulation.store.durable
-        let groups = state.groups.filter { !$0.group.isLed }
+        let groups = state.groups.filter { !$0.group.isRaftGroup }
         #expect(groups.count == 5)
         #expect(
             simulation.nodes.indices.map { Self.owners(simulation, on: $0) } == [3, 3, 3, 3, 3])
@@ -85,19 +85,19 @@ import Testing
             (Self.create(replicas: 6), "too many replicas"),
             (Self.create(replicas: 5), "more replicas than nodes"),
         ]
-        for (place, (request, _)) in refused.enumerated() {
-            simulation.request(UInt64(10 + place), request)
+        for (index, (request, _)) in refused.enumerated() {
+            simulation.request(UInt64(10 + index), request)
         }
         simulation.request(
             30, Self.create("weak", wish: QuorumTableOptions(writes: 1, reads: 1, isWeak: true)))
         simulation.request(31, Self.create("two", replicas: 2))
         simulation.run(for: .seconds(2))
-        for (place, (_, cause)) in refused.enumerated() {
-            let answer = simulation.answers[RequestID(UInt64(10 + place))]?.first ?? nil
-            #expect(Golden.mismatch(answer?.message, cause) == nil)
+        for (index, (_, cause)) in refused.enumerated() {
+            let response = simulation.responses[RequestID(UInt64(10 + index))]?.first ?? nil
+            #expect(Golden.mismatch(response?.message, cause) == nil)
         }
-        #expect(simulation.answers[RequestID(30)] == [nil])
-        #expect(simulation.answers[RequestID(31)] == [nil])
+        #expect(simulation.responses[RequestID(30)] == [nil])
+        #expect(simulation.responses[RequestID(31)] == [nil])
         Tests.expectConverged(simulation, "refused")
     }
 
@@ -109,7 +109,7 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.request(1, .number)
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(1)]?.first??.code == .refused)
+        #expect(simulation.responses[RequestID(1)]?.first??.code == .refused)
     }
 
     @Test func noNumberIsGivenTwice() {
@@ -131,7 +131,7 @@ import Testing
         simulation.crash(node: 0)
         simulation.request(3, .drop(name: "q"))
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(3)] == [nil])
+        #expect(simulation.responses[RequestID(3)] == [nil])
         simulation.start(node: 0)
         simulation.run(for: .seconds(15))
         #expect(simulation.store.durable.owners == [])
@@ -204,7 +204,7 @@ import Testing
         #expect(Self.owners(simulation, on: 4) == 0)
         simulation.operate(11, .rebalance)
         simulation.run(for: .seconds(200))
-        let id = try #require(simulation.operationAnswers[RequestID(11)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(11)]).get()
         let rebalance = simulation.store.durable.operations.first { $0.id == id }
         #expect(rebalance?.step == .done, "\(Self.outcomes(simulation))")
         #expect(simulation.controller?.nodes.elements.allSatisfy { 3...4 ~= $0.replicas } == true)
@@ -214,7 +214,7 @@ import Testing
 
     @Test func ownersChangeOverACrashAtEveryStoredStep() throws {
         let group = try #require(
-            Self.cluster(seed: 11).store.durable.groups.first { !$0.group.isLed }?.group)
+            Self.cluster(seed: 11).store.durable.groups.first { !$0.group.isRaftGroup }?.group)
         EveryMoment.crashController(
             storesMin: 5, in: { Self.cluster(seed: 11) },
             { simulation in
@@ -232,12 +232,12 @@ import Testing
     @Test func aReplacementCanBeCancelled() throws {
         let seen = EveryMoment.cancel(
             at: Array(stride(from: 0, through: 1_500, by: 30)), settling: .seconds(15),
-            in: { moment in
+            in: { time in
                 let simulation = Self.cluster(seed: 12)
-                let group = simulation.store.durable.groups.first { !$0.group.isLed }?.group
+                let group = simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group
                 let old = simulation.nodes.first { $0.id == group?.placements[0].node }
                 simulation.operate(10, .replace(node: old?.name ?? "", group: group?.id, with: nil))
-                simulation.run(for: .milliseconds(moment))
+                simulation.run(for: .milliseconds(time))
                 return simulation
             },
             check: { simulation, operation, comment in
@@ -250,9 +250,10 @@ import Testing
     /// The paused replacement has its new owner on the only node that repair can use.
     @Test(arguments: [0, 1]) func aPausedReplacementLeavesItsNodeToRepair(lost: Int) throws {
         let simulation = Self.cluster(seed: 12)
-        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
-        let hosts = try group.placements.map { place in
-            try #require(simulation.nodes.firstIndex { $0.id == place.node })
+        let group = try #require(
+            simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group)
+        let hosts = try group.placements.map { placement in
+            try #require(simulation.nodes.firstIndex { $0.id == placement.node })
         }
         simulation.operate(
             10, .replace(node: simulation.nodes[hosts[0]].name, group: group.id, with: nil))
@@ -302,7 +303,8 @@ import Testing
     @Test func anotherNodeIsTriedWhenTheNewOwnerDies() throws {
         let simulation = Self.cluster(seed: 13, nodes: 5, spares: 1)
         simulation.holdsFilling = true
-        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
+        let group = try #require(
+            simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group)
         let old = simulation.nodes.first { $0.id == group.placements[0].node }
         simulation.operate(10, .replace(node: old?.name ?? "", group: group.id, with: nil))
         simulation.run(for: .seconds(3))
@@ -321,18 +323,18 @@ import Testing
 
     /// In groups with a leader too.
     @Test(arguments: 0..<20 as Range<UInt64>, [false, true])
-    func aNewReplicaIsLostAtEachMomentOfAReplacement(moment: UInt64, isLed: Bool) throws {
-        let simulation = Self.cluster(seed: 13 + moment % 3, spares: 2)
+    func aNewReplicaIsLostAtEachMomentOfAReplacement(time: UInt64, isRaftGroup: Bool) throws {
+        let simulation = Self.cluster(seed: 13 + time % 3, spares: 2)
         let groups = simulation.store.durable.groups.map(\.group)
-        let group = try #require(groups.first { $0.isLed == isLed })
+        let group = try #require(groups.first { $0.isRaftGroup == isRaftGroup })
         let old = try #require(simulation.nodes.first { $0.id == group.placements[0].node })
         let spare = try #require(simulation.nodes.firstIndex { $0.isSpare })
         let copy = simulation.diskImage(node: spare)
         simulation.operate(
             10, .replace(node: old.name, group: group.id, with: simulation.nodes[spare].name))
-        simulation.run(for: .milliseconds(3 * moment * moment))
+        simulation.run(for: .milliseconds(3 * time * time))
         simulation.putBack(node: spare, from: copy)
-        if moment % 4 == 3 { simulation.crashController() }
+        if time % 4 == 3 { simulation.crashController() }
         simulation.run(for: .seconds(60))
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
     }
@@ -341,7 +343,8 @@ import Testing
     @Test func readsDoNotTurnToANewOwnerThatIsNotHeard() throws {
         let simulation = Self.cluster(seed: 13, spares: 1)
         simulation.holdsFilling = true
-        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
+        let group = try #require(
+            simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group)
         let old = try #require(simulation.nodes.first { $0.id == group.placements[0].node })
         simulation.operate(10, .replace(node: old.name, group: group.id, with: nil))
         simulation.run(for: .seconds(3))
@@ -369,18 +372,18 @@ import Testing
     @Test func aTableIsMadeWhileAnOwnerIsReplaced() throws {
         let simulation = Self.cluster(seed: 14)
         simulation.holdsFilling = true
-        for (place, record) in simulation.store.durable.groups.filter({ !$0.group.isLed })
+        for (index, record) in simulation.store.durable.groups.filter({ !$0.group.isRaftGroup })
             .enumerated()
         {
             let old = simulation.nodes.first { $0.id == record.group.placements[0].node }
             simulation.operate(
-                UInt64(10 + place),
+                UInt64(10 + index),
                 .replace(node: old?.name ?? "", group: record.group.id, with: nil))
         }
         simulation.run(for: .seconds(3))
         simulation.request(5, Self.create("late"))
         simulation.run(for: .seconds(3))
-        #expect(simulation.answers[RequestID(5)] == [nil])
+        #expect(simulation.responses[RequestID(5)] == [nil])
         simulation.holdsFilling = false
         simulation.run(for: .seconds(40))
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
@@ -388,9 +391,10 @@ import Testing
 
     @Test func tooFewOwnersAreWaitedFor() throws {
         let simulation = Self.cluster(seed: 15, nodes: 5)
-        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
-        let lost = group.placements.prefix(2).compactMap { place in
-            simulation.nodes.firstIndex { $0.id == place.node }
+        let group = try #require(
+            simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group)
+        let lost = group.placements.prefix(2).compactMap { placement in
+            simulation.nodes.firstIndex { $0.id == placement.node }
         }
         for index in lost { simulation.crash(node: index) }
         simulation.run(for: .seconds(60))
@@ -403,28 +407,29 @@ import Testing
 
     // MARK: Owners that are lost for good
 
-    /// Two of three owners of a group are gone. `moment`: so long after a replacement there has begun.
+    /// Two of three owners of a group are gone. `time`: so long after a replacement there has begun.
     private static func bereft(
         seed: UInt64, nodes: Int = 6, wish: QuorumTableOptions = QuorumTableOptions(),
-        after moment: UInt64? = nil
+        after time: UInt64? = nil
     ) throws -> (simulation: ClusterSimulation, group: GroupID, lost: [Int]) {
         let simulation = cluster(seed: seed, nodes: nodes, isEmpty: true)
         simulation.request(1, create(wish: wish))
         simulation.operate(90, .configure(name: "rebalance", value: "off"))
         simulation.operate(91, .configure(name: "repair.lost.max", value: "100"))
         simulation.run(for: .seconds(12))
-        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
-        let places = group.placements.compactMap { place in
-            simulation.nodes.firstIndex { $0.id == place.node }
+        let group = try #require(
+            simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group)
+        let indexes = group.placements.compactMap { placement in
+            simulation.nodes.firstIndex { $0.id == placement.node }
         }
-        if let moment {
-            let old = simulation.nodes[places[Int(seed) % 3]].name
+        if let time {
+            let old = simulation.nodes[indexes[Int(seed) % 3]].name
             simulation.operate(92, .replace(node: old, group: group.id, with: nil))
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
         }
-        for index in places.prefix(2) { simulation.crash(node: index) }
+        for index in indexes.prefix(2) { simulation.crash(node: index) }
         simulation.run(for: .seconds(8))
-        return (simulation, group.id, Array(places.prefix(2)))
+        return (simulation, group.id, Array(indexes.prefix(2)))
     }
 
     private static func owners(
@@ -442,7 +447,7 @@ import Testing
         simulation.operate(8, .configure(name: "repair", value: "off"))
         simulation.operate(10, .revive(group, from: nil))
         simulation.run(for: .milliseconds(500))
-        let id = try #require(simulation.operationAnswers[RequestID(10)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(10)]).get()
         #expect(simulation.store.durable.operations.first { $0.id == id }?.step == .done)
         #expect(Self.owners(simulation, of: group) == plan.left)
         simulation.operate(9, .configure(name: "repair", value: "auto"))
@@ -484,8 +489,8 @@ import Testing
 
     /// Whoever is being filled then stays, and a replacement that cannot go back ends.
     @Test(arguments: 0..<24 as Range<UInt64>)
-    func ownersAreLostAtEachMomentOfAReplacement(moment: UInt64) throws {
-        let (simulation, group, lost) = try Self.bereft(seed: 24 + moment % 3, after: moment * 60)
+    func ownersAreLostAtEachMomentOfAReplacement(time: UInt64) throws {
+        let (simulation, group, lost) = try Self.bereft(seed: 24 + time % 3, after: time * 60)
         simulation.operate(10, .revive(group, from: nil))
         simulation.run(for: .seconds(90))
         #expect(Self.owners(simulation, of: group).count == 3, "\(Self.outcomes(simulation))")
@@ -500,7 +505,8 @@ import Testing
         EveryMoment.crashController(
             storesMin: 4, in: { try! Self.bereft(seed: 27).simulation },
             { simulation in
-                let group = simulation.store.durable.groups.first { !$0.group.isLed }?.group.id
+                let group = simulation.store.durable.groups.first { !$0.group.isRaftGroup }?.group
+                    .id
                 simulation.operate(10, .revive(group ?? .none, from: nil))
                 simulation.run(for: .seconds(20))
             },
@@ -518,8 +524,8 @@ import Testing
 
     // MARK: Substitutes
 
-    private static func substitutes(_ simulation: ClusterSimulation) -> [Int] {
-        simulation.store.durable.owners.map(\.placement.substitutes.count)
+    private static func hintReplicas(_ simulation: ClusterSimulation) -> [Int] {
+        simulation.store.durable.owners.map(\.placement.hintReplicas.count)
     }
 
     /// One node stays free for an owner.
@@ -527,11 +533,11 @@ import Testing
     func nodesThatAreLeftOverSubstitute(nodes: Int, count: Int) {
         let simulation = Self.cluster(seed: 17, nodes: nodes)
         simulation.run(for: .seconds(10))
-        #expect(Set(Self.substitutes(simulation)) == [count])
+        #expect(Set(Self.hintReplicas(simulation)) == [count])
         Tests.expectConverged(simulation, "substitutes")
         simulation.request(3, Self.create("later"))
         simulation.run(for: .seconds(5))
-        #expect(Set(Self.substitutes(simulation)) == [count])
+        #expect(Set(Self.hintReplicas(simulation)) == [count])
         #expect(simulation.store.durable.owners.last?.placement.epoch == Epoch(1))
     }
 
@@ -541,8 +547,9 @@ import Testing
         simulation.crash(node: 0)
         simulation.run(for: .seconds(60))
         let gone = simulation.nodes[0].id
-        let places = simulation.store.durable.groups.filter { !$0.group.isLed }.flatMap(\.places)
-        #expect(!places.contains { $0.node == gone })
+        let placements = simulation.store.durable.groups.filter { !$0.group.isRaftGroup }.flatMap(
+            \.members)
+        #expect(!placements.contains { $0.node == gone })
         simulation.start(node: 0)
         simulation.run(for: .seconds(60))
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
@@ -558,10 +565,10 @@ import Testing
         copy.ranges[lost] = nil
         simulation.putBack(node: index, from: copy)
         simulation.run(for: .seconds(20))
-        let isAwaited = simulation.store.durable.groups.contains { $0.substitutes.contains(lost) }
+        let isAwaited = simulation.store.durable.groups.contains { $0.hintReplicas.contains(lost) }
         #expect(isAwaited == isSloppy)
         if isSloppy { simulation.run(for: .seconds(300)) }
-        #expect(Set(Self.substitutes(simulation)) == [1])
+        #expect(Set(Self.hintReplicas(simulation)) == [1])
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
     }
 
@@ -579,11 +586,11 @@ import Testing
         simulation.request(1, Self.create(wish: QuorumTableOptions(isSloppy: true)))
         simulation.run(for: .seconds(12))
         let group = try #require(
-            simulation.store.durable.groups.first { !$0.group.isLed && !$0.others.isEmpty })
-        let place = group.others[0]
-        let index = try #require(simulation.nodes.firstIndex { $0.id == place.node })
+            simulation.store.durable.groups.first { !$0.group.isRaftGroup && !$0.others.isEmpty })
+        let placement = group.others[0]
+        let index = try #require(simulation.nodes.firstIndex { $0.id == placement.node })
         func isThere() -> Bool {
-            simulation.store.durable.groups.contains { $0.others.contains(place) }
+            simulation.store.durable.groups.contains { $0.others.contains(placement) }
         }
         simulation.crash(node: index)
         simulation.run(for: .seconds(90))
@@ -592,14 +599,14 @@ import Testing
         simulation.run(for: .seconds(120))
         #expect(isThere(), "it may have been restarted")
         simulation.run(for: .seconds(180))
-        #expect(!isThere(), "\(String(describing: simulation.operationAnswers[RequestID(10)]))")
+        #expect(!isThere(), "\(String(describing: simulation.operationResponses[RequestID(10)]))")
     }
 
     @Test func anOwnerGoesBeforeASubstitute() {
         let simulation = Self.cluster(seed: 20, nodes: 5)
         simulation.operate(10, .configure(name: "repair.lost.max", value: "100"))
         simulation.run(for: .seconds(10))
-        #expect(Set(Self.substitutes(simulation)) == [1])
+        #expect(Set(Self.hintReplicas(simulation)) == [1])
         for index in [0, 1] {
             simulation.crash(node: index)
             simulation.run(for: .seconds(90))
@@ -628,7 +635,7 @@ import Testing
             let controller = try #require(simulation.controller)
             return controller.groups.elements.count { group in
                 let zones = group.record.placements.map { controller.nodes[$0.node]?.record.zone }
-                return !group.record.isLed && Set(zones).count < 3
+                return !group.record.isRaftGroup && Set(zones).count < 3
             }
         }
         setWeights(0, from: 20)
@@ -660,7 +667,7 @@ import Testing
         let simulation = Self.cluster(seed: 23, nodes: 5, isEmpty: true)
         simulation.request(1, Self.create(wish: QuorumTableOptions(isSloppy: isSloppy)))
         simulation.run(for: .seconds(10))
-        #expect(Set(Self.substitutes(simulation)) == [1])
+        #expect(Set(Self.hintReplicas(simulation)) == [1])
         for index in [0, 1] {
             let request = UInt64(10 + index)
             simulation.operate(request, .drain(node: simulation.nodes[index].name))
@@ -669,7 +676,8 @@ import Testing
         simulation.run(for: .seconds(240))
         let owners = simulation.nodes.indices.map { Self.owners(simulation, on: $0) }
         #expect(
-            owners == [0, 0, 5, 5, 5], "\(simulation.operationAnswers) \(Self.outcomes(simulation))"
+            owners == [0, 0, 5, 5, 5],
+            "\(simulation.operationResponses) \(Self.outcomes(simulation))"
         )
         #expect(simulation.violations == [])
     }
@@ -677,9 +685,9 @@ import Testing
     /// The node that stayed free is wiped, and takes nothing under its new id: the old one will not come back.
     @Test func noSubstituteCountsOnANodeThatWasWiped() throws {
         let (simulation, _) = try Self.substituted(isSloppy: false)
-        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed })
+        let group = try #require(simulation.store.durable.groups.first { !$0.group.isRaftGroup })
         let free = try #require(
-            simulation.nodes.firstIndex { node in !group.places.contains { $0.node == node.id } })
+            simulation.nodes.firstIndex { node in !group.members.contains { $0.node == node.id } })
         simulation.wipe(node: free)
         simulation.start(node: free)
         simulation.run(for: .seconds(2))
@@ -695,7 +703,7 @@ import Testing
         let node = simulation.nodes[index]
         simulation.operate(10, .setWeight(node: node.name, weight: 0))
         simulation.run(for: .seconds(10))
-        #expect(simulation.controller?.hasSubstitute(node.id) == false)
+        #expect(simulation.controller?.hasHintReplica(node.id) == false)
     }
 
     /// It may have taken writes since it last said that it keeps none.
@@ -706,7 +714,7 @@ import Testing
         simulation.run(for: .seconds(2))
         simulation.operate(10, .setWeight(node: node.name, weight: 0))
         simulation.run(for: .seconds(60))
-        #expect(simulation.controller?.hasSubstitute(node.id) == true)
+        #expect(simulation.controller?.hasHintReplica(node.id) == true)
     }
 
     /// A table on five nodes, and the node of a substitute.
@@ -714,8 +722,8 @@ import Testing
         let simulation = cluster(seed: 25, nodes: 5, isEmpty: true)
         simulation.request(1, create(wish: QuorumTableOptions(isSloppy: isSloppy)))
         simulation.run(for: .seconds(10))
-        let place = try #require(simulation.store.durable.groups.flatMap(\.others).first)
-        return (simulation, try #require(simulation.nodes.firstIndex { $0.id == place.node }))
+        let placement = try #require(simulation.store.durable.groups.flatMap(\.others).first)
+        return (simulation, try #require(simulation.nodes.firstIndex { $0.id == placement.node }))
     }
 
     /// Each of them would find a place for every replica, on the nodes of the others.
@@ -730,8 +738,8 @@ import Testing
                 drains ? .drain(node: name) : .replace(node: name, group: nil, with: nil))
         }
         simulation.run(for: .seconds(120))
-        let answer = try #require(simulation.operationAnswers[RequestID(12)])
-        let error = #expect(throws: DatabaseError.self) { try answer.get() }
+        let response = try #require(simulation.operationResponses[RequestID(12)])
+        let error = #expect(throws: DatabaseError.self) { try response.get() }
         #expect(Golden.mismatch(error?.message, "too few nodes, drain: \(drains)") == nil)
         let owners = simulation.nodes.indices.map { Self.owners(simulation, on: $0) }
         #expect(owners == [0, 0, 5, 5, 5], "\(Self.outcomes(simulation))")
@@ -754,8 +762,8 @@ import Testing
         simulation.run(for: .seconds(5))
         simulation.operate(10, .maintenance(node: "node-1", for: .seconds(60)))
         simulation.run(for: .seconds(1))
-        let answer = try #require(simulation.operationAnswers[RequestID(10)])
-        let error = #expect(throws: DatabaseError.self) { try answer.get() }
+        let response = try #require(simulation.operationResponses[RequestID(10)])
+        let error = #expect(throws: DatabaseError.self) { try response.get() }
         #expect(Golden.mismatch(error?.message, "replace a live node") == nil)
     }
 
@@ -763,13 +771,14 @@ import Testing
         let simulation = Self.cluster(seed: 16)
         let state = simulation.store.durable
         let shard = try #require(state.owners.first?.shard)
-        let group = try #require(state.groups.first { !$0.group.isLed }?.group)
+        let group = try #require(state.groups.first { !$0.group.isRaftGroup }?.group)
         let node = simulation.nodes.first { $0.id == group.placements[0].node }?.name ?? ""
         simulation.operate(10, .move(shard, to: .any))
         simulation.operate(11, .merge(shard))
         simulation.operate(12, .transfer(group.id, node: node))
         for request in 10...12 as ClosedRange<UInt64> {
-            guard case .failure(let error) = simulation.operationAnswers[RequestID(request)] else {
+            guard case .failure(let error) = simulation.operationResponses[RequestID(request)]
+            else {
                 Issue.record("request \(request) was not refused")
                 continue
             }

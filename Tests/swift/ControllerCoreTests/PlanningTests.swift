@@ -36,13 +36,14 @@ import Testing
     @Test func tablesKeepToTheRules() {
         func code(
             _ name: String = "t", _ partitioning: Partitioning = .range, replicas: UInt8? = nil,
-            _ splits: [Bytes] = [], splitBytesMax: Int = 1_000, at level: FormatVersion = .highest
+            _ splits: [Bytes] = [], splitBytesMax: Int = 1_000,
+            at formatVersion: FormatVersion = .highest
         ) -> ErrorCode? {
             TableRules.objection(
                 to: .create(
                     name: name, partitioning: partitioning, engine: .lsm, replicas: replicas,
                     splitPoints: splits, ifMissing: false), splitBytesMax: splitBytesMax,
-                at: level)?.code
+                at: formatVersion)?.code
         }
         #expect(code() == nil)
         #expect(code("") == .invalidRequest)

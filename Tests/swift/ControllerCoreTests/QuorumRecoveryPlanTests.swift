@@ -12,20 +12,21 @@ import Testing
 @Suite(.simulation) struct QuorumRecoveryPlanTests {
     /// Group 1 lost two of its three replicas, or three of five; with `isCutOff` only the controller did.
     private func cluster(
-        seed: UInt64, replicas: Int = 3, level: FormatVersion = .second, isCutOff: Bool = false
+        seed: UInt64, replicas: Int = 3, formatVersion: FormatVersion = .second,
+        isCutOff: Bool = false
     ) -> (ClusterSimulation, lost: [Int]) {
         var options = ClusterSimulation.Options()
         options.nodes = 9
         options.settings.replicasDefault = replicas
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(4))
-        simulation.controller?.rise = FormatUpgrade(level: level)
+        simulation.controller?.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         simulation.operate(90, .configure(name: "rebalance", value: "off"))
         simulation.request(1, ControllerSimulationTests.create("t", splits: ["m"]))
         simulation.run(for: .seconds(2))
-        let places = simulation.store.durable.groups[0].group.placements
-        let lost = places.prefix(replicas / 2 + 1).compactMap { place in
-            simulation.nodes.firstIndex { $0.id == place.node }
+        let placements = simulation.store.durable.groups[0].group.placements
+        let lost = placements.prefix(replicas / 2 + 1).compactMap { placement in
+            simulation.nodes.firstIndex { $0.id == placement.node }
         }
         if isCutOff {
             let ids = lost.map { simulation.nodes[$0].id }
@@ -51,15 +52,15 @@ import Testing
         #expect(plan.lostEntries == 0)
         simulation.operate(1, .revive(GroupID(1), from: nil))
         simulation.run(for: .seconds(3))
-        let id = try #require(simulation.operationAnswers[RequestID(1)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(1)]).get()
         #expect(simulation.store.durable.operations.first { $0.id == id }?.step == .done)
         #expect(simulation.leader(of: GroupID(1)) != nil)
         // Repair does the rest, whether the lost ones come back or not.
         simulation.run(for: .seconds(60))
         #expect(group(simulation)?.placements.count == replicas)
         #expect(
-            group(simulation)?.placements.contains { place in
-                lost.contains { simulation.nodes[$0].id == place.node }
+            group(simulation)?.placements.contains { placement in
+                lost.contains { simulation.nodes[$0].id == placement.node }
             } == false)
         // Nothing holds on to them any more.
         simulation.operate(2, .removeNode(simulation.nodes[lost[0]].name))
@@ -86,7 +87,7 @@ import Testing
     }
 
     @Test func refusalsSayWhatWouldWork() {
-        let (former, _) = cluster(seed: 3, level: .first)
+        let (former, _) = cluster(seed: 3, formatVersion: .first)
         former.operate(1, .revive(GroupID(1), from: nil))
         #expect(Golden.mismatch(former.refusal(1), "old format version") == nil)
         let (simulation, lost) = cluster(seed: 3)
@@ -113,7 +114,7 @@ import Testing
     /// The nodes that were taken for lost run after all, unheard here.
     @Test func aRevivalEndsOnceItsReplicaFollowsALeader() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         /// Only node 3 is heard. Returns how often it is told to go on alone.
         func pass(_ duration: Nanoseconds, following leader: ReplicaID) -> Int {
             let end = bench.now + duration
@@ -139,7 +140,7 @@ import Testing
     /// more.
     private func unsent() throws -> ControllerBench {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         let end = bench.now + .seconds(6)
         while bench.now < end {
             bench.beat(1, node: 1, [ControllerBench.report(replica: 1, term: 1, last: (1, 10))])
@@ -167,7 +168,7 @@ import Testing
         for node in nodes {
             var registration = ControllerBench.registration(
                 "node-\(node)", node: NodeID(node), cluster: 0xC1)
-            registration.levels = .own()
+            registration.formatVersions = .own()
             effects += bench.register(UInt64(node) + 10, registration)
         }
         for _ in 0..<20 {
@@ -201,10 +202,10 @@ import Testing
     @Test func oneThatMayHaveBeenSentIsNotSentToAMajority() throws {
         let bench = try unsent()
         #expect(reforms(comeBack(1...1, to: bench)) > 0)
-        let answer = bench.step(.operationRequest(RequestID(2), .cancel(OperationID(1))))
+        let response = bench.step(.operationRequest(RequestID(2), .cancel(OperationID(1))))
         #expect(
-            answer.contains {
-                if case .operationAnswer(RequestID(2), .failure) = $0 { true } else { false }
+            response.contains {
+                if case .operationResponse(RequestID(2), .failure) = $0 { true } else { false }
             })
         #expect(reforms(comeBack(2...3, to: bench)) == 0)
         #expect(bench.store.durable.operations.map(\.step) == [.moving])
@@ -223,7 +224,7 @@ import Testing
     /// Of three replicas two are lost, the log ends at entry 10, and the first goes on alone.
     private func revived() throws -> ControllerBench {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         for node: UInt64 in 2...3 { bench.step(.connectionClosed(ConnectionID(node))) }
         pass(.seconds(6), in: bench, leads: false)
         bench.step(.operationRequest(RequestID(1), .revive(GroupID(1), from: nil)))
@@ -265,7 +266,7 @@ import Testing
         for node in nodes {
             var registration = ControllerBench.registration(
                 "node-\(node)", node: NodeID(node), cluster: 0xC1)
-            registration.levels = .own()
+            registration.formatVersions = .own()
             bench.register(UInt64(node) + 10, registration)
         }
     }
@@ -289,7 +290,7 @@ import Testing
     @Test(arguments: [(0, 0), (10, 0), (10, 1)] as [(UInt64, UInt32)])
     func theLastReplicaMayTakeItselfForALearner(entries: UInt64, leader: UInt32) throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var report = ControllerBench.report(replica: 3, term: 1, last: (min(1, entries), entries))
         (report.role, report.leader) = (.learner, ReplicaID(leader))
         var effects: [ControllerEffect] = []
@@ -331,7 +332,7 @@ import Testing
     /// Node 2 was put back from a copy, and has more than node 3, which lagged for long.
     @Test func aReplicaThatLacksEntriesMayHaveTheMost() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var older = ControllerBench.report(replica: 2, term: 1, last: (1, 14))
         older.role = .learner
         for _ in 0..<50 {
@@ -349,17 +350,17 @@ import Testing
     /// Node 4 was to take the place of node 3, which lagged, and has caught up.
     @Test func aNewReplicaThatIsAheadOfTheSurvivorIsKept() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var registration = ControllerBench.registration("node-4")
-        registration.levels = .own()
+        registration.formatVersions = .own()
         bench.register(4, registration)
         bench.beat(4, node: 4)
         bench.step(
             .operationRequest(
                 RequestID(1), .replace(node: "node-3", group: GroupID(1), with: "node-4")))
         for node: UInt64 in 1...2 { bench.step(.connectionClosed(ConnectionID(node))) }
-        var newcomer = ControllerBench.report(replica: 4, term: 1, last: (1, 14))
-        newcomer.role = .learner
+        var joiningOwner = ControllerBench.report(replica: 4, term: 1, last: (1, 14))
+        joiningOwner.role = .learner
         var actions: [NodeCommand.Action] = []
         for round in 0..<80 {
             if round == 50 {
@@ -369,7 +370,7 @@ import Testing
                 bench.pass(.milliseconds(120))
                 + bench.beat(
                     3, node: 3, [ControllerBench.report(replica: 3, term: 1, last: (1, 10))])
-                + bench.beat(4, node: 4, [newcomer])
+                + bench.beat(4, node: 4, [joiningOwner])
             actions += effects.commands.map(\.action)
         }
         #expect(removed(actions).isEmpty && setAside(actions) == [ReplicaID(4)])
@@ -439,7 +440,7 @@ import Testing
         let bench = try ControllerBench.threeNodes()
         let effects = bench.step(.operationRequest(RequestID(1), .release(GroupID(1))))
         let errors = effects.compactMap { effect -> DatabaseError? in
-            if case .operationAnswer(_, .failure(let error)) = effect { error } else { nil }
+            if case .operationResponse(_, .failure(let error)) = effect { error } else { nil }
         }
         #expect(Golden.mismatch(errors.map(\.message), "nothing retained") == nil)
     }
@@ -447,7 +448,7 @@ import Testing
     /// The third node never created its replica, and says so when the group is already without it.
     @Test func aLateOutcomeOfAReplicaThatIsGoneChangesNothing() throws {
         let bench = try ControllerBench.threeNodes(hosts: 2)
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var alone = ControllerBench.report(replica: 1, leads: true, term: 2, last: (2, 11))
         alone.members = [
             MemberReport(

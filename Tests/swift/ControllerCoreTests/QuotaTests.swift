@@ -12,9 +12,9 @@ private let shop = QuotaSubject(.user, "shop")
 private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
 
 @Suite struct QuotaTests {
-    private func bench(_ level: FormatVersion = .sixth) throws -> ControllerBench {
+    private func bench(_ formatVersion: FormatVersion = .sixth) throws -> ControllerBench {
         let bench = try ControllerBench()
-        bench.controller.rise = FormatUpgrade(level: level)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         return bench
     }
 
@@ -23,7 +23,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
     }
 
     private func refusal(in effects: [ControllerEffect]) -> String? {
-        for case .operationAnswer(_, .failure(let error)) in effects { return error.message }
+        for case .operationResponse(_, .failure(let error)) in effects { return error.message }
         return nil
     }
 
@@ -60,8 +60,10 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
         (.sixth, .set(QuotaSubject(.user, "a b"), requests: 1, bytes: 1), "invalid user"),
         (.sixth, .remove(shop), "unknown quota"),
     ])
-    func aRefusalStoresNothing(level: FormatVersion, change: QuotaChange, cause: String) throws {
-        let bench = try bench(level)
+    func aRefusalStoresNothing(formatVersion: FormatVersion, change: QuotaChange, cause: String)
+        throws
+    {
+        let bench = try bench(formatVersion)
         #expect(Golden.mismatch(refusal(change, bench), cause) == nil)
         #expect(bench.store.durable.quotas.isEmpty)
     }

@@ -81,14 +81,14 @@ import Testing
     @Test(arguments: [false, true])
     func aReplacedReplicaIsDeletedOnlyWhileItsGroupHasAMajority(hasMajority: Bool) throws {
         let bench = try displaced()
-        bench.controller.rise = FormatUpgrade(level: .second)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
         bench.beat(4, node: 4, incarnation: 4)
-        bench.controller.leftovers.keep(
+        bench.controller.pendingDeletions.keep(
             RetiredReplica(
                 group: GroupID(1), replica: ReplicaID(9), node: NodeID(4), reason: "replaced",
                 end: nil))
-        bench.controller.leftovers.retiredLookAt = .origin
+        bench.controller.pendingDeletions.retiredLookAt = .origin
         let commands = (bench.pass(.milliseconds(40)) + bench.beat(4, node: 4, incarnation: 4))
             .commands
         let isDeleted = commands.contains {
@@ -104,7 +104,7 @@ import Testing
             try secure.certify(identity, "a", .membership, isPresent: true)
             secure.bench.step(.connectionClosed(ConnectionID(1)))
             var successor = ControllerBench.registration("node-1", incarnation: 7)
-            successor.levels = .own()
+            successor.formatVersions = .own()
             #expect(secure.bench.register(7, successor).admissions.count == 1)
             secure.bench.step(.connectionClosed(ConnectionID(7)))
             secure.bench.step(.operationRequest(RequestID(99), .removeNode(removed)))
@@ -119,11 +119,11 @@ import Testing
                 identity: identity, key: [key], issuedAt: UInt64(key), end: 99, authority: 1)
         }
         var security = Security()
-        for key: UInt8 in [1, 2, 1] { security.note(shown(key), isAdmittedNode: true) }
+        for key: UInt8 in [1, 2, 1] { security.record(shown(key), isAdmittedNode: true) }
         #expect(security.certificate(of: identity)?.key == [1])
         security.revoke(identity, at: 0)
         #expect(security.state.isRevoked(identity, issuedAt: 2))
-        for key: UInt8 in [3, 1] { security.note(shown(key), isAdmittedNode: true) }
+        for key: UInt8 in [3, 1] { security.record(shown(key), isAdmittedNode: true) }
         #expect(security.certificate(of: identity)?.key == [3])
     }
 }

@@ -141,15 +141,15 @@ import Testing
 
     @Test func pausesAndCancelsAtEveryMoment() {
         var taken: Set<Int> = []
-        for (number, moment) in stride(from: UInt64(0), to: 1_050, by: 75).enumerated() {
+        for (number, time) in stride(from: UInt64(0), to: 1_050, by: 75).enumerated() {
             let simulation = Self.lopsided(seed: 5)
             simulation.operate(1, .rebalance)
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             guard let id = Self.rebalance(simulation)?.id else {
                 simulation.run(for: .seconds(1))
                 continue
             }
-            let comment: Comment = "after \(moment) ms"
+            let comment: Comment = "after \(time) ms"
             simulation.operate(2, .pause(id))
             simulation.run(for: .seconds(20))
             let count = Self.parts(simulation).count

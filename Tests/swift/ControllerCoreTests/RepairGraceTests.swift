@@ -23,8 +23,8 @@ import Testing
         change(&options)
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))
-        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
-        try #require(simulation.controller?.level == .highest)
+        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
+        try #require(simulation.controller?.formatVersion == .highest)
         simulation.operate(100, .configure(name: "repair.pause.max", value: "1m"))
         simulation.run(for: .milliseconds(100))
         return simulation
@@ -144,7 +144,7 @@ import Testing
     @Test(arguments: Trouble.allCases)
     func aSecondLossInTheGroupEndsIt(trouble: Trouble) throws {
         let simulation = try cluster(nodes: 5, spares: 2) {
-            ($0.settings.replicasDefault, $0.settings.illAfter) = (5, .seconds(5))
+            ($0.settings.replicasDefault, $0.settings.degradedAfter) = (5, .seconds(5))
         }
         simulation.stop(node: 1)
         simulation.run(for: .seconds(15))
@@ -170,10 +170,10 @@ import Testing
         simulation.run(for: .seconds(3))
         simulation.stop(node: 1)
         simulation.run(for: .seconds(20))
-        let isLed = simulation.store.durable.operations.map {
-            simulation.controller?.groups[$0.group]?.record.isLed
+        let isRaftGroup = simulation.store.durable.operations.map {
+            simulation.controller?.groups[$0.group]?.record.isRaftGroup
         }
-        #expect(Set(isLed) == (writes == 3 ? [false] : []))
+        #expect(Set(isRaftGroup) == (writes == 3 ? [false] : []))
     }
 
     @Test(arguments: [WriteAcks.majority, .all])
@@ -353,9 +353,9 @@ import Testing
         let simulation = try cluster(nodes: 5, spares: 0) { $0.settings.replicasDefault = 5 }
         for index in 3...4 { simulation.crash(node: index) }
         simulation.run(for: .seconds(20))
-        #expect(simulation.controller?.rules.repair.brake != nil)
+        #expect(simulation.controller?.rules.repair.pauseReason != nil)
         simulation.run(for: .seconds(55))
-        #expect(simulation.controller?.rules.repair.brake == nil)
+        #expect(simulation.controller?.rules.repair.pauseReason == nil)
     }
 
     @Test func leadersLeaveDegradedNodesAfterThePause() throws {

@@ -27,8 +27,8 @@ import Testing
     /// The zones of each group's replicas.
     private func zones(_ simulation: ClusterSimulation) -> [[String]] {
         simulation.store.durable.groups.map { record in
-            record.group.placements.map { place in
-                simulation.nodes.first { $0.id == place.node }?.zone ?? "?"
+            record.group.placements.map { placement in
+                simulation.nodes.first { $0.id == placement.node }?.zone ?? "?"
             }.sorted()
         }
     }
@@ -120,7 +120,7 @@ import Testing
             simulation.faults[index].freeBytes = 0
         }
         simulation.run(for: .seconds(10))
-        #expect(simulation.controller?.nodes.elements.count { $0.isIll } == 3)
+        #expect(simulation.controller?.nodes.elements.count { $0.isDegraded } == 3)
         #expect(simulation.controller?.obstacleToRebalance() == nil)
         simulation.faults[3].freeBytes = 1 << 39
         simulation.start(node: 3)
@@ -231,7 +231,7 @@ import Testing
             simulation, of: simulation.store.durable.groups[0].group.placements[0].node)
         simulation.operate(1, .drain(node: simulation.nodes[index].name))
         simulation.run(for: .milliseconds(21))
-        let id = try #require(simulation.operationAnswers[RequestID(1)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(1)]).get()
         simulation.operate(2, .pause(id))
         simulation.run(for: .milliseconds(50))
         simulation.crash(node: index)
@@ -265,7 +265,7 @@ import Testing
             1,
             .replace(node: simulation.nodes[one].name, group: groups[0].id, with: "node-6"))
         simulation.run(for: .milliseconds(20))
-        let id = try #require(simulation.operationAnswers[RequestID(1)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(1)]).get()
         simulation.operate(2, .pause(id))
         simulation.run(for: .milliseconds(100))
         let victim =
@@ -310,8 +310,8 @@ import Testing
         simulation.run(for: .seconds(120))
         let open = simulation.controller?.storedOperations.filter { !$0.record.isFinished }
         #expect(open?.isEmpty == true, "\(operations(simulation))")
-        let answer = try #require(simulation.operationAnswers[RequestID(3)])
-        #expect(throws: DatabaseError.self) { try answer.get() }
+        let response = try #require(simulation.operationResponses[RequestID(3)])
+        #expect(throws: DatabaseError.self) { try response.get() }
     }
 
     /// Repair waits for its turn; who replaces the node meanwhile says where its replicas go.
@@ -386,7 +386,7 @@ import Testing
         var isCancelled: Bool { simulation.controller?.operations[copy]?.record.step == .cancelled }
         func postponeDeletions() {
             guard isDeletionLate, let now = simulation.controller?.now else { return }
-            simulation.controller?.leftovers.retiredLookAt = now + .milliseconds(200)
+            simulation.controller?.pendingDeletions.retiredLookAt = now + .milliseconds(200)
         }
         simulation.run(for: .seconds(15)) {
             postponeDeletions()
@@ -458,7 +458,8 @@ import Testing
         simulation.run(for: .seconds(3))
         simulation.operate(3, .replace(node: "node-1", group: shard.group, with: nil))
         simulation.run(for: .milliseconds(500))
-        simulation.operate(4, .pause(try #require(simulation.operationAnswers[RequestID(3)]).get()))
+        simulation.operate(
+            4, .pause(try #require(simulation.operationResponses[RequestID(3)]).get()))
         simulation.run(for: .milliseconds(100))
         simulation.nodes[3].isDeaf = false
         simulation.crash(node: 1)
@@ -514,7 +515,7 @@ import Testing
     /// What lacks comes back with none of the nodes that are waited for.
     @Test func revivedGroupsGetTheirReplicasWhileRepairWaits() throws {
         let simulation = cluster(seed: 12, nodes: 5) { $0.settings.groupsInitial = 5 }
-        simulation.controller?.rise = FormatUpgrade(level: .second)
+        simulation.controller?.formatUpgrade = FormatUpgrade(formatVersion: .second)
         func groups(on index: Int) -> Set<GroupID> { Set(placed(simulation, on: index)) }
         // Some groups lose two replicas, and either node has one of another group.
         let pairs = (0..<5).flatMap { first in (0..<first).map { (first, $0) } }
@@ -581,7 +582,7 @@ import Testing
     @Test func aGroupWithoutAMajorityKeepsNothingElseWaiting() {
         let simulation = cluster(seed: 11, nodes: 6)
         let lost = simulation.store.durable.groups[0].group.placements.prefix(2)
-        for place in lost { simulation.crash(node: index(simulation, of: place.node)) }
+        for placement in lost { simulation.crash(node: index(simulation, of: placement.node)) }
         simulation.run(for: .seconds(60))
         #expect(simulation.controller?.obstacleToRebalance() != nil)
         simulation.run(for: .seconds(600))
@@ -635,7 +636,7 @@ import Testing
                 node: simulation.nodes[index(simulation, of: moved.node)].name, group: group.id,
                 with: nil))
         simulation.run(for: .milliseconds(500))
-        let id = try #require(simulation.operationAnswers[RequestID(1)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(1)]).get()
         let controller = { simulation.controller }
         #expect(controller()?.operation(replacing: [moved.replica], of: group.id)?.id == id)
         #expect(controller()?.operation(replacing: [lost.replica, .none], of: group.id) == nil)

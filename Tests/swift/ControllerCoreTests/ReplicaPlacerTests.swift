@@ -42,8 +42,8 @@ import Testing
                         )
                     ])
             }
-            var places = ReplicaPlacer(sites, reservedPercent: 5)
-            return places.form(count: 3, room: .beyondReserve).map(\.node)
+            var placer = ReplicaPlacer(sites, reservedPercent: 5)
+            return placer.form(count: 3, space: .beyondReserve).map(\.node)
         }
         #expect(chosen([1, 2, 3, 4]) == chosen([4, 3, 2, 1]))
     }
@@ -52,7 +52,7 @@ import Testing
     private static func replicas(free: [UInt64], onOneNode: Bool) -> [Int] {
         let disks = free.map { Disk(freeBytes: $0 << 20, totalBytes: 1_000 * gigabyte) }
         var placer = places(onOneNode ? [("", false, disks)] : disks.map { ("", false, [$0]) })
-        for _ in 0..<12 { _ = placer.form(count: 1, room: .any) }
+        for _ in 0..<12 { _ = placer.form(count: 1, space: .any) }
         return placer.sites.elements.flatMap { $0.disks.map(\.replicas) }
     }
 
@@ -68,43 +68,43 @@ import Testing
 
     @Test func replicasGoToDistinctNodesZonesAndDisks() {
         let zones = ["a", "a", "b", "b", "c", ""]
-        var places = Self.places(
+        var placer = Self.places(
             zones.enumerated().map { index, zone in
                 (zone, false, [Disk(), Disk(isHealthy: index != 0)])
             })
         for _ in 0..<4 {
-            let chosen = places.form(count: 3, room: .any)
+            let chosen = placer.form(count: 3, space: .any)
             #expect(Set(chosen.map(\.node)).count == 3)
             let taken = chosen.map { zones[Int($0.node.rawValue) - 1] }.filter { !$0.isEmpty }
             #expect(Set(taken).count == taken.count)
         }
-        let sites = Array(places.sites.elements)
+        let sites = Array(placer.sites.elements)
         #expect(sites.map(\.replicas) == [2, 2, 2, 2, 2, 2])
         // The two replicas of a node lie on its two disks, unless one of them is ill.
         #expect(sites[1].disks.map(\.replicas) == [1, 1])
         #expect(sites[0].disks.map(\.replicas) == [2, 0])
-        #expect(places.form(count: 7, room: .any).count == 6, "there are no more")
+        #expect(placer.form(count: 7, space: .any).count == 6, "there are no more")
     }
 
     @Test func weightsSteerPlacement() {
-        var places = ReplicaPlacer(
+        var placer = ReplicaPlacer(
             (1...4).map { number in
                 Site(
                     node: NodeID(UInt32(number)), weight: number == 1 ? 30 : 10, disks: [Disk()])
             }, reservedPercent: 5)
-        for _ in 0..<20 { _ = places.form(count: 3, room: .any) }
+        for _ in 0..<20 { _ = placer.form(count: 3, space: .any) }
         // Every group has a replica on the heavy node; the rest is even.
-        #expect(places.sites.elements.map(\.replicas) == [20, 14, 13, 13])
+        #expect(placer.sites.elements.map(\.replicas) == [20, 14, 13, 13])
     }
 
     @Test func movesThatNobodyWaitsForStayWithinShares() {
         /// Who is not open, with so many replicas on the only node of zone b.
         func objections(_ count: Int) -> [String?] {
-            let places = Self.places([
+            let placer = Self.places([
                 ("a", false, [Disk(replicas: 8)]), ("a", false, [Disk(replicas: 7)]),
                 ("b", false, [Disk(replicas: count)]), ("c", true, [Disk()]),
             ])
-            return places.withinShares().sites.elements.map(\.objection)
+            return placer.withinShares().sites.elements.map(\.objection)
         }
         let share = "has its share of replicas"
         #expect(objections(0) == [share, share, nil, "is a spare"])
@@ -114,13 +114,13 @@ import Testing
 
     @Test func zonesRankBeforeSparesAndHeirs() {
         let disks = [Self.disk(free: 500)]
-        let places = Self.places([
+        let placer = Self.places([
             ("a", false, disks), ("b", false, disks), ("b", true, disks), ("c", false, disks),
             ("b", false, disks),
         ])
         func best(_ preference: ReplicaPlacer.Preference, from node: UInt32) -> NodeID? {
             let others = [NodeID(1), NodeID(2), NodeID(4)].filter { $0 != NodeID(node) }
-            return places.best(
+            return placer.best(
                 for: Wish(
                     preference: preference, beside: others, from: NodeID(node), heir: NodeID(5))
             ).place?.node
@@ -134,22 +134,23 @@ import Testing
             ("a", false, disks), ("b", false, disks), ("a", true, disks), ("c", false, disks),
             ("b", false, disks),
         ])
-        let place = wider.best(
+        let placement = wider.best(
             for: Wish(
                 preference: .standIn, beside: [NodeID(1), NodeID(4)], from: NodeID(2),
                 heir: NodeID(3))
         ).place
-        #expect(place?.node == NodeID(5), "neither the heir nor the spare shares a zone")
+        #expect(placement?.node == NodeID(5), "neither the heir nor the spare shares a zone")
     }
 
     @Test func aDiskKeepsItsReserveUnlessItsNodeIsNamed() {
-        let places = Self.places([
+        let placer = Self.places([
             ("", false, [Self.disk(free: 59)]), ("", false, [Self.disk(free: 40)]),
             ("", false, [Self.disk(free: 9)]),
         ])
-        func best(_ bytes: UInt64, _ room: ReplicaPlacer.Room) -> ReplicaPlacer.Choice {
-            places.best(
-                for: Wish(bytes: bytes * Self.gigabyte, preference: .standIn, room: room))
+        func best(_ bytes: UInt64, _ space: ReplicaPlacer.SpaceRequirement) -> ReplicaPlacer.Choice
+        {
+            placer.best(
+                for: Wish(bytes: bytes * Self.gigabyte, preference: .standIn, space: space))
         }
         // 5 % of 1,000 GiB stay free.
         #expect(best(9, .beyondReserve).place?.node == NodeID(1))
@@ -158,22 +159,22 @@ import Testing
         #expect(Golden.mismatch(none.skipped.map(\.reason), "reserved space") == nil)
         #expect(best(10, .enough).place?.node == NodeID(1))
         #expect(best(40, .enough).place == nil, "no name makes room")
-        var copy = places
-        #expect(copy.form(count: 3, room: .any).map(\.node) == [NodeID(1), NodeID(2), NodeID(3)])
+        var copy = placer
+        #expect(copy.form(count: 3, space: .any).map(\.node) == [NodeID(1), NodeID(2), NodeID(3)])
     }
 
     @Test func copiesOnTheirWayCount() {
         var disks = [Self.disk(free: 100), Self.disk(free: 100), Self.disk(free: 90)]
         disks[0].fileSystem = 7
         disks[1].fileSystem = 7
-        var places = Self.places([("", false, disks)])
+        var placer = Self.places([("", false, disks)])
         let wish = Wish(bytes: 30 * Self.gigabyte, preference: .share)
-        #expect(places.best(for: wish).place?.disk == 0)
-        places.take(Placement(replica: .none, node: NodeID(1), disk: 0), bytes: wish.bytes)
+        #expect(placer.best(for: wish).place?.disk == 0)
+        placer.take(Placement(replica: .none, node: NodeID(1), disk: 0), bytes: wish.bytes)
         // The first two share their space: 70 GiB are left to both.
-        #expect(places.best(for: wish).place?.disk == 2)
-        places.expect(20 * Self.gigabyte, at: Placement(replica: .none, node: NodeID(1), disk: 2))
-        let full = places.best(for: wish)
+        #expect(placer.best(for: wish).place?.disk == 2)
+        placer.expect(20 * Self.gigabyte, at: Placement(replica: .none, node: NodeID(1), disk: 2))
+        let full = placer.best(for: wish)
         #expect(full.place == nil)
         #expect(Golden.mismatch(full.skipped.first?.reason, "pending copies") == nil)
     }

@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerKit
 
 @Suite struct RestoredColocationTests {
-    private static let members = ["orders", "users", Table.ofNames]
+    private static let members = ["orders", "users", Table.keyspace]
     private let simulation: ClusterSimulation
 
     init() {
@@ -25,9 +25,10 @@ import Testing
             id: TableID(7), name: name, partitioning: .range, engine: .lsm, replicas: 3,
             state: .active)
         table.colocation = Colocation(set: 1)
-        let moment = Sequencer(time: 3, counter: 0, node: NodeID(1))
+        let recoveryPoint = Sequencer(time: 3, counter: 0, node: NodeID(1))
         var request = RestoreRequest(
-            records: ArchivedRecords(cluster: 5, table: table.id, moment: moment), source: table,
+            records: ArchivedRecords(cluster: 5, table: table.id, recoveryPoint: recoveryPoint),
+            source: table,
             name: name, cuts: [Bytes("m".utf8)], bytes: 1_000)
         request.setMembers = members
         return request
@@ -57,13 +58,13 @@ import Testing
     func setsSurviveWithoutAMove(pace: Pace) throws {
         var declared = request("logs", with: ["logs"])
         declared.source.colocation?.isDeclared = true
-        let requests = [request("users"), declared, request(Table.ofNames), request("orders")]
+        let requests = [request("users"), declared, request(Table.keyspace), request("orders")]
         for (number, request) in requests.enumerated() {
             start([request], from: UInt64(number + 1))
             guard pace != .atOnce else { continue }
             simulation.run(for: .seconds(2)) {
                 pace == .acrossFailovers
-                    && simulation.operationAnswers[RequestID(UInt64(number + 1))] != nil
+                    && simulation.operationResponses[RequestID(UInt64(number + 1))] != nil
             }
             guard pace == .acrossFailovers, number == 0 else { continue }
             simulation.crashController()

@@ -24,7 +24,7 @@ import Testing
         return RestoreRequest(
             records: ArchivedRecords(
                 cluster: 5, table: table.id,
-                moment: Sequencer(time: 3, counter: 0, node: NodeID(1))),
+                recoveryPoint: Sequencer(time: 3, counter: 0, node: NodeID(1))),
             source: table, name: table.name, cuts: [], bytes: 1_000, keepsID: true)
     }
 

@@ -8,7 +8,7 @@ import Testing
 /// `RouterMembers` with a clock and a store.
 private struct Membership {
     var members = RouterMembers([])
-    var level = FormatVersion.sixth
+    var formatVersion = FormatVersion.sixth
     private(set) var store: [Bytes: Bytes] = [:]
     private(set) var writes = 0
     private var seconds: UInt64 = 100
@@ -27,7 +27,7 @@ private struct Membership {
     mutating func handle(_ event: RouterEvent) {
         seconds += 1
         members.handle(event, now: now, wallClock: seconds * 1_000)
-        for change in members.takeChanges(at: level).changes {
+        for change in members.takeChanges(at: formatVersion).changes {
             writes += 1
             if case .put(let key, let value, _) = change { store[key] = value }
             if case .delete(let key) = change { store[key] = nil }
@@ -119,11 +119,11 @@ private func router(_ name: String, _ host: String) -> RouterIdentity {
 
     @Test func nothingIsStoredUntilTheUpgradeIsFinalized() throws {
         var cluster = Membership()
-        cluster.level = .fifth
+        cluster.formatVersion = .fifth
         cluster.see([first, second])
         cluster.see([first], times: 3)
         #expect(cluster.writes == 0)
-        cluster.level = .sixth
+        cluster.formatVersion = .sixth
         cluster.see([first])
         try cluster.failOver()
         #expect(cluster.states == [.up, .down])

@@ -14,7 +14,7 @@ import Testing
     private func configure(_ simulation: ClusterSimulation, _ settings: [(String, String)]) {
         for (name, value) in settings {
             simulation.operate(
-                UInt64(3_000 + simulation.operationAnswers.count),
+                UInt64(3_000 + simulation.operationResponses.count),
                 .configure(name: name, value: value))
         }
         simulation.run(for: .milliseconds(50))
@@ -209,7 +209,7 @@ import Testing
         simulation.holdsCopies = true
         simulation.operate(3, .move(ShardID(1), to: .group(GroupID(2))))
         simulation.run(for: .seconds(2))
-        let id = try #require(simulation.operationAnswers[RequestID(3)]).get()
+        let id = try #require(simulation.operationResponses[RequestID(3)]).get()
         simulation.operate(4, .pause(id))
         simulation.run(for: .seconds(1))
         #expect((0..<4).map { placed(simulation, on: $0) } == [4, 4, 4, 0])

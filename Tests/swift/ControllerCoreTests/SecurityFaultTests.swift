@@ -37,7 +37,7 @@ import Testing
     @Test func controllersMayDieWhileAClusterGetsCertificates() {
         // The mode, what the nodes get together, and that all dial by TLS.
         EveryMoment.crashController(storesMin: 3, in: Self.cluster) { simulation in
-            #expect(simulation.controller?.level == .highest)
+            #expect(simulation.controller?.formatVersion == .highest)
             Self.begin(simulation)
             simulation.keepSecure(for: .seconds(14), Self.members)
         } checkModel: {
@@ -130,11 +130,11 @@ import Testing
         try new.certify(node, "a", token)
         #expect(new.objection(Identity(.node, "node-2"), "b", token)?.contains("used by") == true)
         old.bench.store = new.bench.store
-        let answers = old.bench.release().compactMap { effect -> DatabaseError? in
-            guard case .securityAnswer(_, .failure(let error)) = effect else { return nil }
+        let responses = old.bench.release().compactMap { effect -> DatabaseError? in
+            guard case .securityResponse(_, .failure(let error)) = effect else { return nil }
             return error
         }
-        #expect(answers.map(\.code) == [.unavailable])
+        #expect(responses.map(\.code) == [.unavailable])
         #expect(old.bench.controller.hasResigned)
     }
 }

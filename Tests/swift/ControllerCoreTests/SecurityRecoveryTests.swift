@@ -32,25 +32,26 @@ import Testing
     private static func recover(
         _ older: [MetadataRecord], told: [SecurityState?]
     ) throws -> (recovered: RecoveredMetadata, security: Security) {
-        let holdings = told.enumerated().map { index, state in
+        let inventories = told.enumerated().map { index, state in
             let name = "node-\(index + 1)"
             let node = Node(
                 id: NodeID(UInt32(index + 1)), name: name, rpcAddress: "\(name):1",
                 adminAddress: "\(name):2", zone: "", isSpare: false, diskCount: 1)
-            var holdings = NodeHoldings(
+            var inventory = NodeInventory(
                 cluster: 0xC1, node: node, controllerTerm: Term(1), isControlled: false,
                 mapRevision: .none, nodes: [], tables: [], groups: [])
-            holdings.level = FormatVersion.third.rawValue
+            inventory.formatVersion = FormatVersion.third.rawValue
             if var state {
                 for user in state.users.indices { state.users[user].passwords = [] }
                 var writer = ByteWriter()
                 state.encode(into: &writer)
-                holdings.security = writer.take()
+                inventory.security = writer.take()
             }
-            return holdings
+            return inventory
         }
         let recovered = try MetadataRecovery.recover(
-            older: older, revision: Revision(100), holdings: holdings, clock: SecurityBench.clock,
+            older: older, revision: Revision(100), inventories: inventories,
+            clock: SecurityBench.clock,
             origin: "a test", request: request)
         #expect(!recovered.findings.contains { $0.kind == "refused" }, "\(recovered.findings)")
         let durable = try DurableState(

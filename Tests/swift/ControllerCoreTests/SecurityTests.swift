@@ -17,7 +17,7 @@ final class SecurityBench {
 
     init(store: SimulatedStore = SimulatedStore(), accepts: Bool = true) throws {
         bench = try ControllerBench(store: store)
-        bench.controller.rise = FormatUpgrade(level: .third)
+        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .third)
         bench.step(.clock(Self.clock))
         if accepts { try ask(.accept(Self.authority(1))) }
     }
@@ -68,7 +68,7 @@ final class SecurityBench {
 
     private func answer(_ effects: [ControllerEffect]) throws(DatabaseError) -> CertificateGrant? {
         for effect in effects {
-            if case .securityAnswer(_, let result) = effect { return try result.get() }
+            if case .securityResponse(_, let result) = effect { return try result.get() }
         }
         throw DatabaseError(.deadlineExceeded, "no answer")
     }
@@ -89,7 +89,7 @@ final class SecurityBench {
     /// On connection 1.
     func register(_ name: String) {
         var registration = ControllerBench.registration(name)
-        registration.levels = .own()
+        registration.formatVersions = .own()
         bench.register(1, registration)
     }
 
@@ -97,7 +97,8 @@ final class SecurityBench {
     func know(controllers: [String]) {
         let daemons = controllers.map {
             FormatUpgrade.Daemon(
-                kind: .controller, name: $0, version: "", levels: .own(), isUp: true, marked: 0)
+                kind: .controller, name: $0, version: "", formatVersions: .own(), isUp: true,
+                marked: 0)
         }
         bench.step(.daemons(daemons))
     }
@@ -111,7 +112,7 @@ final class SecurityBench {
         isPlain: Bool = false
     ) -> SecurityMember {
         SecurityMember(
-            identity: identity, isUp: isUp, taken: taken, takesTLS: takesTLS, hasSeal: true,
+            identity: identity, isUp: isUp, taken: taken, takesTLS: takesTLS, hasRootSecret: true,
             isPlain: isPlain)
     }
 
@@ -383,7 +384,7 @@ private let node2 = Identity(.node, "node-2")
 @Suite struct SecurityChangeTests {
     @Test func nothingIsStoredBelowItsLevel() throws {
         let bench = try SecurityBench(accepts: false)
-        bench.bench.controller.rise = FormatUpgrade(level: .second)
+        bench.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
         #expect(
             bench.refusal(.accept(SecurityBench.authority(1)))?.contains("kvctl upgrade status")
                 == true)
@@ -624,24 +625,25 @@ private let node2 = Identity(.node, "node-2")
         let bench = try ControllerBench()
         bench.step(.clock(SecurityBench.clock))
         let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
+            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
+            isUp: true,
             marked: 0)
-        var levels: [FormatVersion] = []
+        var formatVersions: [FormatVersion] = []
         for _ in FormatVersion.allCases.dropFirst() {
             bench.step(.foundSecurity(Self.founded))
             #expect(bench.controller.securityInForce.mode == .require)
             bench.step(.daemons([own]))
             var marked = own
-            marked.marked = try #require(bench.controller.rise.closing?.number)
+            marked.marked = try #require(bench.controller.formatUpgrade.closing?.number)
             let told = bench.step(.daemons([marked])).contains { effect in
                 if case .security = effect { true } else { false }
             }
-            levels.append(bench.controller.level)
-            #expect(told == (bench.controller.level == .third))
-            let isClosed = bench.controller.level >= .third
+            formatVersions.append(bench.controller.formatVersion)
+            #expect(told == (bench.controller.formatVersion == .third))
+            let isClosed = bench.controller.formatVersion >= .third
             #expect(bench.store.durable.security.state.mode == (isClosed ? .require : .open))
         }
-        #expect(levels == Array(FormatVersion.allCases.dropFirst()))
+        #expect(formatVersions == Array(FormatVersion.allCases.dropFirst()))
         #expect(bench.controller.security.state.number == 3)
         bench.step(.foundSecurity(SecurityState(number: 9)))
         #expect(bench.controller.security.state.mode == .require)
@@ -655,11 +657,12 @@ private let node2 = Identity(.node, "node-2")
         bench.step(.operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
         for _ in 0..<2 * FormatVersion.allCases.count {
             let own = FormatUpgrade.Daemon(
-                kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
-                marked: bench.controller.rise.closing?.number ?? 0)
+                kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
+                isUp: true,
+                marked: bench.controller.formatUpgrade.closing?.number ?? 0)
             bench.step(.daemons([own]))
         }
-        #expect(bench.controller.level == .third)
+        #expect(bench.controller.formatVersion == .third)
         #expect(bench.store.durable.security.state.mode == .require)
     }
 
@@ -670,11 +673,12 @@ private let node2 = Identity(.node, "node-2")
         bench.step(.clock(SecurityBench.clock))
         bench.step(.foundSecurity(Self.founded))
         let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
+            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
+            isUp: true,
             marked: 0)
         func answers(_ effects: [ControllerEffect]) -> [Bool] {
             effects.compactMap { effect in
-                guard case .securityAnswer(RequestID(7), let result) = effect else { return nil }
+                guard case .securityResponse(RequestID(7), let result) = effect else { return nil }
                 return if case .success = result { true } else { false }
             }
         }
@@ -688,11 +692,11 @@ private let node2 = Identity(.node, "node-2")
             return
         }
         var told: [Bool] = []
-        while bench.controller.level < .third {
+        while bench.controller.formatVersion < .third {
             #expect(told == [])
             bench.step(.daemons([own]))
             var marked = own
-            marked.marked = try #require(bench.controller.rise.closing?.number)
+            marked.marked = try #require(bench.controller.formatUpgrade.closing?.number)
             told += answers(bench.step(.daemons([marked])))
         }
         #expect(told == [true])

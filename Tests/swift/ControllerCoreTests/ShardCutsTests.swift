@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func noCutSeparatesKeysWithOneHashTag() {
-        let found = cuts(.range, name: Table.ofNames).aroundHottestKey(
+        let found = cuts(.range, name: Table.keyspace).aroundHottestKey(
             load(hot: Bytes("{a}x".utf8)))
         #expect(found.map(\.key) == [Bytes("{a}".utf8), Bytes("{a~".utf8)])
     }

@@ -183,7 +183,7 @@ import Testing
     @Test(arguments: [FormatVersion.fifth, .sixth])
     func aPauseCancelsDigestsFromFormatVersionSix(version: FormatVersion) throws {
         var bench = try start(at: .verify)
-        bench.level = version
+        bench.formatVersion = version
         bench.succeed()
         bench.operation.isPaused = true
         bench.tick()

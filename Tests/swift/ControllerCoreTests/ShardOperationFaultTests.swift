@@ -36,10 +36,10 @@ import Testing
     @Test func cancelsAtEveryMoment() {
         var outcomes: [String] = []
         let moments = Array(stride(from: UInt64(0), to: 280, by: 2))
-        let seen = EveryMoment.cancel(at: moments, settling: .seconds(3)) { moment in
+        let seen = EveryMoment.cancel(at: moments, settling: .seconds(3)) { time in
             let simulation = Base.cluster(seed: 2)
             simulation.operate(1, Self.split)
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             return simulation
         } check: { simulation, operation, comment in
             outcomes.append(operation?.outcome ?? "")
@@ -61,15 +61,15 @@ import Testing
 
     @Test func pausesAtEveryMoment() {
         var held: Set<OperationRecord.Step> = []
-        for moment in 0..<70 as Range<UInt64> {
+        for time in 0..<70 as Range<UInt64> {
             let simulation = Base.cluster(seed: 3)
             simulation.operate(1, Self.split)
-            simulation.run(for: .microseconds(moment * 4_000))
+            simulation.run(for: .microseconds(time * 4_000))
             simulation.operate(2, .pause(OperationID(1)))
             simulation.run(for: .seconds(2))
-            let comment: Comment = "paused after \(moment * 4) ms"
+            let comment: Comment = "paused after \(time * 4) ms"
             let before = simulation.store.durable.operations.last
-            guard case .success = simulation.operationAnswers[RequestID(2)] else {
+            guard case .success = simulation.operationResponses[RequestID(2)] else {
                 #expect(before?.step == .done, comment)
                 continue
             }
@@ -78,7 +78,7 @@ import Testing
                 [.forming, .copying, .verifying, .done].contains(before?.step), comment)
             simulation.run(for: .seconds(60))
             #expect(simulation.store.durable.operations.last?.step == before?.step, comment)
-            if moment % 2 == 0 {
+            if time % 2 == 0 {
                 simulation.operate(3, .resume(OperationID(1)))
                 simulation.run(for: .seconds(5))
                 #expect(Base.steps(simulation) == [.done], comment)
@@ -96,17 +96,17 @@ import Testing
     /// without.
     @Test(arguments: [GroupID(1), GroupID(2)], [true, false])
     func leadersDieAtEveryMoment(group: GroupID, cancels: Bool) {
-        for moment in stride(from: UInt64(0), to: 220, by: 6) {
+        for time in stride(from: UInt64(0), to: 220, by: 6) {
             let simulation = Base.cluster(seed: 4)
             simulation.operate(1, Self.split)
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             let leader = simulation.leader(of: group)
             if cancels { simulation.operate(2, .cancel(OperationID(1))) }
             if let index = simulation.nodes.firstIndex(where: { $0.id == leader }) {
                 simulation.crash(node: index)
             }
             simulation.run(for: .seconds(3))
-            let comment: Comment = "the leader of group \(group) died after \(moment) ms"
+            let comment: Comment = "the leader of group \(group) died after \(time) ms"
             let last = simulation.store.durable.operations.last
             #expect(last?.isFinished == true, comment)
             #expect(cancels || last?.step == .done, comment)
@@ -119,13 +119,13 @@ import Testing
     /// A controller that does not know that it was deposed changes nothing.
     @Test func aDeposedControllerIsRefused() {
         var refused = 0
-        for moment in stride(from: UInt64(0), to: 240, by: 4) {
+        for time in stride(from: UInt64(0), to: 240, by: 4) {
             var options = Base.options()
             // The old one is sure of its nodes.
             options.settings.nodeSuspectAfter = .seconds(60)
             let simulation = Base.cluster(seed: 5, options)
             simulation.operate(1, Self.split)
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             guard var old = simulation.controller else { return }
             let connections = simulation.shells.map(\.connection)
             simulation.crashController()
@@ -143,7 +143,7 @@ import Testing
                 switch effect {
                 case .store(let transaction, let ticket):
                     guard case .failure(let error) = simulation.store.commit(transaction) else {
-                        Issue.record("a deposed controller stored something after \(moment) ms")
+                        Issue.record("a deposed controller stored something after \(time) ms")
                         continue
                     }
                     old.step(.storeFailed(ticket, error), now: simulation.now, into: &effects)
@@ -160,8 +160,8 @@ import Testing
             }
             #expect(simulation.store.revision == before)
             simulation.run(for: .seconds(2))
-            #expect(Base.steps(simulation).allSatisfy { $0 == .done }, "after \(moment) ms")
-            ControllerSimulationTests.expectConverged(simulation, "deposed after \(moment) ms")
+            #expect(Base.steps(simulation).allSatisfy { $0 == .done }, "after \(time) ms")
+            ControllerSimulationTests.expectConverged(simulation, "deposed after \(time) ms")
         }
         #expect(refused > 0)
     }

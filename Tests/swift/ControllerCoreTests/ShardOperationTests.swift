@@ -38,7 +38,7 @@ import Testing
     }
 
     static func failure(_ simulation: ClusterSimulation, _ number: UInt64) -> String {
-        switch simulation.operationAnswers[RequestID(number)] {
+        switch simulation.operationResponses[RequestID(number)] {
         case .failure(let error): error.message
         case .success(let id): "operation \(id)"
         case nil: "no answer"
@@ -74,29 +74,29 @@ import Testing
     /// Operators are shown the command that takes an operation back, as long as it would.
     @Test func operationsKnowTheirWayBack() throws {
         let simulation = Self.cluster(seed: 2)
-        func wayBack(_ request: UInt64) throws -> String? {
-            let answer = try #require(simulation.operationAnswers[RequestID(request)])
-            let id = try answer.get()
-            return simulation.controller?.wayBack(of: id)?.replacing("\(id)", with: "ID")
+        func rollback(_ request: UInt64) throws -> String? {
+            let response = try #require(simulation.operationResponses[RequestID(request)])
+            let id = try response.get()
+            return simulation.controller?.rollback(of: id)?.replacing("\(id)", with: "ID")
         }
         simulation.holdsCopies = true
         simulation.operate(1, .move(ShardID(1), to: .any))
         simulation.run(for: .seconds(1))
-        #expect(try wayBack(1) == "kvctl ops cancel ID")
+        #expect(try rollback(1) == "kvctl ops cancel ID")
         simulation.holdsCopies = false
         simulation.run(for: .seconds(2))
-        #expect(try wayBack(1) == "kvctl ops reverse ID")
+        #expect(try rollback(1) == "kvctl ops reverse ID")
         simulation.operate(2, .reverse(try #require(simulation.store.durable.operations.first?.id)))
         simulation.run(for: .seconds(2))
-        #expect(try wayBack(1) == nil)
-        #expect(try wayBack(2) == "kvctl ops reverse ID")
+        #expect(try rollback(1) == nil)
+        #expect(try rollback(2) == "kvctl ops reverse ID")
         simulation.operate(3, .split(SplitRequest(table: "t", at: Bytes("f".utf8), to: nil)))
         simulation.run(for: .seconds(2))
-        #expect(try wayBack(3) == "kvctl shard merge 1")
+        #expect(try rollback(3) == "kvctl shard merge 1")
         simulation.operate(4, .merge(ShardID(1)))
         simulation.run(for: .seconds(2))
-        #expect(try wayBack(3) == nil)
-        #expect(try wayBack(4) == nil)
+        #expect(try rollback(3) == nil)
+        #expect(try rollback(4) == nil)
     }
 
     @Test func mergesNeighboursOfTwoGroups() throws {
@@ -263,8 +263,8 @@ import Testing
         simulation.run(for: .seconds(20))
         let record = try #require(simulation.store.durable.operations.first)
         #expect(record.isPaused)
-        for place in target.group.placements {
-            #expect(record.outcome.contains("replica \(place.replica) on node-"))
+        for placement in target.group.placements {
+            #expect(record.outcome.contains("replica \(placement.replica) on node-"))
         }
     }
 
@@ -355,7 +355,8 @@ import Testing
         simulation.run(for: .seconds(1))
         simulation.request(1, .drop(name: "t"))
         #expect(
-            Golden.mismatch(simulation.answers[RequestID(1)]?.first??.message, "drop during a move")
+            Golden.mismatch(
+                simulation.responses[RequestID(1)]?.first??.message, "drop during a move")
                 == nil)
         simulation.operate(2, .cancel(OperationID(1)))
         simulation.holdsCopies = false
@@ -363,7 +364,7 @@ import Testing
         simulation.request(2, .drop(name: "t"))
         simulation.operate(3, .move(ShardID(1), to: .any))
         simulation.run(for: .seconds(1))
-        #expect(simulation.answers[RequestID(2)] == [nil])
+        #expect(simulation.responses[RequestID(2)] == [nil])
         #expect(Golden.mismatch(Self.failure(simulation, 3), "move during a drop") == nil)
         #expect(Self.shards(simulation).isEmpty)
         ControllerSimulationTests.expectConverged(simulation, "drop")

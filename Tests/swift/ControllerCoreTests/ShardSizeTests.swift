@@ -78,7 +78,7 @@ import Testing
         #expect(Base.steps(simulation) == [.done])
         // The former copy: a new replica of group 1 gets it too.
         let done = try #require(simulation.controller)
-        #expect(done.leftovers.former.elements.map(\.record.bytes) == [1_000])
+        #expect(done.pendingDeletions.former.elements.map(\.record.bytes) == [1_000])
         #expect(done.bytes(of: GroupID(1)) == 1_000)
         simulation.crashController()
         simulation.run(for: .seconds(3))

@@ -22,7 +22,8 @@ import Testing
             id: TableID(1), name: name, partitioning: .range, engine: .lsm, replicas: 3,
             state: .active)
         return RestoreRequest(
-            records: ArchivedRecords(cluster: 5, table: table.id, moment: .zero), source: table,
+            records: ArchivedRecords(cluster: 5, table: table.id, recoveryPoint: .zero),
+            source: table,
             name: name, keepsID: true)
     }
 
@@ -35,9 +36,9 @@ import Testing
 
     @Test func anEmptyKeyspaceIsReplacedAndARepetitionIsRecognized() throws {
         let simulation = Self.cluster()
-        simulation.request(1, ControllerSimulationTests.create(Table.ofNames))
+        simulation.request(1, ControllerSimulationTests.create(Table.keyspace))
         simulation.run(for: .seconds(1))
-        var request = Self.request(Table.ofNames)
+        var request = Self.request(Table.keyspace)
         #expect(try Self.verdict(request, simulation) != .starts)
         request.replaces = TableID(1)
         #expect(try Self.verdict(request, simulation) == .starts)
@@ -45,7 +46,7 @@ import Testing
         simulation.run(for: .seconds(8))
         #expect(simulation.follower.activeTables.map(\.table.id) == [TableID(2)])
         #expect(try Self.verdict(request, simulation) == .restored)
-        request.records.moment = Sequencer(time: 9, counter: 0, node: NodeID(1))
+        request.records.recoveryPoint = Sequencer(time: 9, counter: 0, node: NodeID(1))
         #expect(try Self.verdict(request, simulation) != .restored)
     }
 

@@ -12,11 +12,11 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
     static let group = GroupID(1)
 
     let settings = ControllerSettings(name: "test")
-    let level = FormatVersion.shardInspection
+    let formatVersion = FormatVersion.shardInspection
     let restoredAt: UInt64 = 0
-    let actingSince = Instant.origin
+    let activeSince = Instant.origin
     let owners = Owners()
-    let leftovers = PendingDeletions([], [])
+    let pendingDeletions = PendingDeletions([], [])
     let restoreSources = RestoreSources()
     let balance = ClusterBalance(nodes: [], groups: [])
     let groupsLackingStreams: Set<GroupID> = []

@@ -17,7 +17,7 @@ import Testing
         var record = OperationRecord(id: OperationID(5), kind: kind, step: step)
         if kind.restoresTable {
             record.restore = RestoreRecord(
-                records: ArchivedRecords(cluster: 1, table: TableID(1), moment: .zero),
+                records: ArchivedRecords(cluster: 1, table: TableID(1), recoveryPoint: .zero),
                 source: "t1", table: TableID(1), bytes: 0)
         }
         return OperationSnapshot(record)
@@ -139,10 +139,10 @@ import Testing
         var reconciliation = Reconciliation()
         let first = reconciliation.advance(operation, in: cluster, now: now)
         #expect(first.requestedCommands == [.tellShards(group)])
-        let holding = ShardHolding(
+        let inventory = ShardInventory(
             shard: try #require(cluster.shards[shard]), partitioning: .range, standing: .owned)
         var outcome = CommandOutcome.success
-        outcome.shards = isHeld ? [holding] : []
+        outcome.shards = isHeld ? [inventory] : []
         _ = reconciliation.commandEnded(
             outcome, about: .group(group), operation, in: cluster, now: now)
         let record = reconciliation.advance(operation, in: cluster, now: now).metadataChange?.record

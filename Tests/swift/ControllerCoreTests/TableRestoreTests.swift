@@ -23,7 +23,7 @@ import ValueCore
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: ClusterSimulation.upgradeTime)
         simulation.request(1_000, ControllerSimulationTests.create("t", splits: ["m"]))
-        if names { simulation.request(1_001, ControllerSimulationTests.create(Table.ofNames)) }
+        if names { simulation.request(1_001, ControllerSimulationTests.create(Table.keyspace)) }
         simulation.run(for: .seconds(1))
         return simulation
     }
@@ -39,7 +39,7 @@ import ValueCore
         return RestoreRequest(
             records: ArchivedRecords(
                 cluster: 5, table: table.id,
-                moment: Sequencer(time: 3, counter: 0, node: NodeID(1)), keys: keys),
+                recoveryPoint: Sequencer(time: 3, counter: 0, node: NodeID(1)), keys: keys),
             source: table, name: name, cuts: cuts.map { Bytes($0.utf8) }, bytes: 1_000)
     }
 
@@ -125,7 +125,7 @@ import ValueCore
         simulation.request(3, .drop(name: "old"))
         simulation.operate(4, .restoreTable(Self.wanted()))
         simulation.run(for: .seconds(1))
-        let refusals = [2, 3].map { simulation.answers[RequestID($0)]?.first??.message ?? "" }
+        let refusals = [2, 3].map { simulation.responses[RequestID($0)]?.first??.message ?? "" }
         #expect(Golden.mismatch(refusals[0], "table being restored") == nil)
         #expect(Golden.mismatch(refusals[1], "restore in progress") == nil)
         #expect(Golden.mismatch(simulation.refusal(4), "existing table") == nil)
@@ -176,13 +176,13 @@ import ValueCore
     @Test func cancelledAtEveryMomentItLeavesNothing() {
         let seen = EveryMoment.cancel(
             at: Array(stride(from: UInt64(0), to: 700, by: 20)), settling: .seconds(5)
-        ) { moment in
+        ) { time in
             let simulation = Self.cluster(seed: 4, names: true)
             // Commands come late too: a group must not take a shard behind the end.
             simulation.latePerMille = 300
             simulation.repeatedPerMille = 300
             simulation.operate(1, .restoreTable(Self.wanted()))
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             return simulation
         } check: { simulation, operation, comment in
             let isThere = Self.shown(simulation).contains("old")

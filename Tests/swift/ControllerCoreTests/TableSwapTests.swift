@@ -27,10 +27,10 @@ import ValueCore
         var options = ClusterSimulation.Options()
         options.raisesLevels = true
         let simulation = ClusterSimulation(seed: 1, options)
-        simulation.run(for: .seconds(20)) { simulation.controller?.level == .highest }
+        simulation.run(for: .seconds(20)) { simulation.controller?.formatVersion == .highest }
         simulation.run(for: .seconds(2))
         let requests = ["live", "copy"].map { create($0, isQuorum: isQuorum) }
-        for (number, request) in (requests + [Tests.create(Table.ofNames, ifMissing: true)])
+        for (number, request) in (requests + [Tests.create(Table.keyspace, ifMissing: true)])
             .enumerated()
         {
             simulation.request(UInt64(100 + number), request)
@@ -66,7 +66,7 @@ import ValueCore
         var maps = [simulation.follower]
         var seen = (revision: Revision.none, map: Revision.none)
         simulation.run(for: .seconds(8)) {
-            guard let controller = simulation.controller, controller.isActing,
+            guard let controller = simulation.controller, controller.isActive,
                 seen != (controller.revision, controller.mapRevision)
             else { return false }
             seen = (controller.revision, controller.mapRevision)
@@ -84,7 +84,7 @@ import ValueCore
     }
 
     private static func code(_ number: UInt64, _ simulation: ClusterSimulation) -> ErrorCode? {
-        if case .failure(let error) = simulation.operationAnswers[RequestID(number)] {
+        if case .failure(let error) = simulation.operationResponses[RequestID(number)] {
             error.code
         } else {
             nil
@@ -122,10 +122,10 @@ import ValueCore
     }
 
     @Test(arguments: [false, true]) func aCancelledSwapKeepsTheNames(isQuorum: Bool) {
-        let seen = EveryMoment.cancel(at: [0, 4, 8, 16, 300], settling: .seconds(1)) { moment in
+        let seen = EveryMoment.cancel(at: [0, 4, 8, 16, 300], settling: .seconds(1)) { time in
             let simulation = Self.cluster(isQuorum: isQuorum)
             simulation.operate(1, Self.swap)
-            simulation.run(for: .milliseconds(moment))
+            simulation.run(for: .milliseconds(time))
             return simulation
         } check: { simulation, operation, comment in
             let expected = operation?.step == .done ? Self.copy : Self.live
@@ -163,7 +163,7 @@ import ValueCore
             [1, 2, 3, 5, 6].map { Self.code($0, simulation) } == [
                 nil, .refused, .refused, nil, .refused,
             ])
-        #expect(simulation.answers[RequestID(4)]?.first??.code == .refused)
+        #expect(simulation.responses[RequestID(4)]?.first??.code == .refused)
         Tests.expectConverged(simulation, "split after the swap")
     }
 
@@ -172,7 +172,7 @@ import ValueCore
         simulation.request(9, Self.create("quorum", isQuorum: true))
         simulation.run(for: .seconds(1))
         let cases: [(String, ErrorCode)] = [
-            ("live", .invalidRequest), ("missing", .tableNotFound), (Table.ofNames, .refused),
+            ("live", .invalidRequest), ("missing", .tableNotFound), (Table.keyspace, .refused),
             ("quorum", .refused),
         ]
         for (other, code) in cases {
@@ -188,7 +188,7 @@ import ValueCore
 
     @Test func unconfirmedReplicasMustNotFormAQuorum() {
         let placement = QuorumPlacement(
-            epoch: Epoch(2), owners: (1...3).map { ReplicaID($0) }, substitutes: [ReplicaID(4)])
+            epoch: Epoch(2), owners: (1...3).map { ReplicaID($0) }, hintReplicas: [ReplicaID(4)])
         let two = [ReplicaID(1), ReplicaID(2)]
         #expect(placement.fencesEarlierEpochs(stored: two, QuorumPolicy()))
         #expect(

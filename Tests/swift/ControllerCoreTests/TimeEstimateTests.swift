@@ -59,18 +59,18 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         var percents: [UInt64] = []
         for (time, kilobytes) in zip(trace.times, trace.kilobytes) {
             let bytes = kilobytes * 1_000
-            for moment in trace.throttled where moment <= time {
-                copy.noteThrottled(now: at(moment))
+            for instant in trace.throttled where instant <= time {
+                copy.recordThrottled(now: at(instant))
             }
             copy.reach(bytes, records: bytes / trace.recordBytes, now: at(time))
             guard (total / 4...total / 2).contains(bytes) else { continue }
-            let estimate = TimeEstimate(copy, total: total, now: at(time)) { pace in
+            let estimate = TimeEstimate(copy, total: total, now: at(time)) { speed in
                 guard !trace.kind.bringsReplica else { return CopyRates.millisecondsToJoin }
                 if trace.kind == .split {
-                    return rates.milliseconds(toVerify: total, copiedAt: pace)
+                    return rates.milliseconds(toVerify: total, copiedAt: speed)
                 }
-                return rates.milliseconds(toVerifyRestored: total, copiedAt: pace)
-                    + rates.milliseconds(toBackUp: total, copiedAt: pace, uncopied: total - bytes)
+                return rates.milliseconds(toVerifyRestored: total, copiedAt: speed)
+                    + rates.milliseconds(toBackUp: total, copiedAt: speed, uncopied: total - bytes)
             }
             percents.append(try #require(estimate.milliseconds) * 100 / (trace.ended - time))
         }
@@ -89,14 +89,14 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
     @Test func aSlowStartIsForgotten() {
         var copy = CopyProgress(.move, began: at(0))
         for second: UInt64 in 1...12 { copy.reach(second * 1_000, now: at((60 + second) * 1_000)) }
-        #expect(copy.pace(now: at(72_000))?.bytesPerSecond == 1_000)
+        #expect(copy.speed(now: at(72_000))?.bytesPerSecond == 1_000)
     }
 
     @Test func aRateLimitSlowsTheVerificationAndTheBackup() {
-        let (rates, pace) = (CopyRates(), CopySpeed(bytesPerSecond: 1 << 20))
-        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: pace) == 51_200)
-        #expect(rates.milliseconds(toBackUp: 128 << 20, copiedAt: pace) == 120_000)
-        #expect(rates.milliseconds(toBackUp: 0, copiedAt: pace) == 2_000)
+        let (rates, speed) = (CopyRates(), CopySpeed(bytesPerSecond: 1 << 20))
+        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: speed) == 51_200)
+        #expect(rates.milliseconds(toBackUp: 128 << 20, copiedAt: speed) == 120_000)
+        #expect(rates.milliseconds(toBackUp: 0, copiedAt: speed) == 2_000)
         let sharingTheLimit = CopySpeed(bytesPerSecond: 1 << 20, isThrottled: true)
         #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: sharingTheLimit) == 51_200)
         #expect(
@@ -119,13 +119,13 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
 
     @Test func throttlingBetweenArrivalsIsRememberedForAWhile() {
         var copy = CopyProgress(.move, began: at(0))
-        copy.noteThrottled(now: at(500))
+        copy.recordThrottled(now: at(500))
         copy.reach(1_000, now: at(6_000))
-        #expect(copy.pace(now: at(6_000))?.isThrottled == true)
+        #expect(copy.speed(now: at(6_000))?.isThrottled == true)
         copy.reach(2_000, now: at(12_000))
-        #expect(copy.pace(now: at(12_000))?.isThrottled == true)
+        #expect(copy.speed(now: at(12_000))?.isThrottled == true)
         copy.reach(3_000, now: at(61_000))
-        #expect(copy.pace(now: at(61_000))?.isThrottled == false)
+        #expect(copy.speed(now: at(61_000))?.isThrottled == false)
     }
 
     @Test func allVerificationsOfARestoreCountUntilTheRateIncludesThem() {

@@ -11,7 +11,7 @@ import Testing
 
 @Suite(.simulation) struct TransactionalTableTests {
     private func ask(_ simulation: ClusterSimulation, _ request: OperationRequest) {
-        simulation.operate(UInt64(100 + simulation.operationAnswers.count), request)
+        simulation.operate(UInt64(100 + simulation.operationResponses.count), request)
         simulation.run(for: .seconds(3))
     }
 
@@ -82,7 +82,9 @@ import Testing
         let simulation = cluster(hasTransactions: false)
         for highest in [FormatVersion.fifth, .sixth] {
             for id in simulation.nodes.map(\.id) {
-                simulation.controller?.nodes.update(id) { $0.levels?.highest = highest.rawValue }
+                simulation.controller?.nodes.update(id) {
+                    $0.formatVersions?.highest = highest.rawValue
+                }
             }
             simulation.run(for: .seconds(60)) { !automatic(simulation).isEmpty }
             #expect(automatic(simulation).isEmpty == (highest == .fifth), log(simulation))

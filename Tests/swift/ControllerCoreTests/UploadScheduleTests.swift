@@ -31,7 +31,9 @@ import Testing
         simulation.run(for: .seconds(12))
         simulation.operate(1, .configure(name: "data-backup.interval", value: "30s"))
         func uploader() -> Int? {
-            simulation.shells.firstIndex { ($0.duties ?? []).contains { $0.group == GroupID(1) } }
+            simulation.shells.firstIndex {
+                ($0.assignments ?? []).contains { $0.group == GroupID(1) }
+            }
         }
         let first = try #require(uploader())
         simulation.faults[first].backupFailsSince = simulation.now

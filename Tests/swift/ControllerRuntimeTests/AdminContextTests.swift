@@ -19,7 +19,7 @@ import Testing
             core: core, sessions: sessions, audit: audit, source: source,
             tableRequests: controller.registry.counter("test_requests_total", "Requests."))
         controller.perform = {
-            guard case .operationAnswer(let id, let result) = $0 else { return }
+            guard case .operationResponse(let id, let result) = $0 else { return }
             requests.respond(to: id, operation: result)
         }
         let verbs = NodeVerbs(
@@ -37,7 +37,7 @@ import Testing
             #expect(throws: Never.self) { try verbs.changeSetting(call) }
         }
         try controller.run([
-            { core.isActing },
+            { core.isActive },
             {
                 set("upgrade.hold")
                 set("no.such.setting")

@@ -15,7 +15,7 @@ import ValueCore
 @testable import ControllerRuntime
 
 @Suite struct ArchivedKeysTests {
-    private static let moment = Sequencer(time: 1_000, counter: 0, node: NodeID(1))
+    private static let recoveryPoint = Sequencer(time: 1_000, counter: 0, node: NodeID(1))
     private static let deadline: UInt64 = 1_800_000_000_000
 
     private let directory = TemporaryDirectory()
@@ -87,14 +87,14 @@ import ValueCore
             }
             return RecordChange(
                 table: table.id, key: key.withUnsafeBytes { partitioning.routedKey($0) },
-                sequencer: Self.moment,
+                sequencer: Self.recoveryPoint,
                 record: body.take())
         }
         let start = Sequencer(time: 1, counter: 0, node: NodeID(1))
         let run = GroupRun(
             group: GroupID(1), before: LogPosition(index: LogIndex(0), term: .none),
             terms: [LogPosition(index: LogIndex(1), term: Term(1))], through: LogIndex(2),
-            mark: Self.moment,
+            mark: Self.recoveryPoint,
             events: [
                 RangeEvent(
                     index: LogIndex(1), sequencer: start, table: table.id, range: .all,
@@ -114,7 +114,7 @@ import ValueCore
     private func read(_ pattern: String, from archive: DataArchive) throws -> [Bytes: KeyDigest] {
         let query = ArchivedKeys.Query(
             database: DatabaseID(1)!, pattern: GlobPattern(Bytes(pattern.utf8)),
-            moment: Self.moment, isTime: false,
+            recoveryPoint: Self.recoveryPoint, isTime: false,
             cluster: 9, liveTables: [])
         var (keys, reader) = (ArchivedKeys(query, in: archive), KeyFileReader())
         while true {

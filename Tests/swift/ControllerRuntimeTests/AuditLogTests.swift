@@ -12,7 +12,7 @@ import Testing
         #expect(audit.begin(call, arguments: [:]) == nil, "a standby records nothing")
         var commands: [AuditedCommandView] = []
         try controller.run([
-            { controller.core.isActing },
+            { controller.core.isActive },
             {
                 #expect(audit.begin(call, arguments: ["name": "anna", "secret": "s3"]) != nil)
                 audit.finish(DatabaseError(.refused, "not today"), 7, of: caller.id)

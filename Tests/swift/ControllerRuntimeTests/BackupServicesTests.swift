@@ -15,7 +15,7 @@ import Testing
             if case .backupEnded(let id, .failure(let error)) = event { ended[id] = error.code }
         }
         try controller.run([
-            { controller.core.isActing },
+            { controller.core.isActive },
             {
                 backups.backUpMetadata(OperationID(1))
                 backups.verifyData(OperationID(2))

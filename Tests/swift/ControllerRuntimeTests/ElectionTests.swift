@@ -10,12 +10,12 @@ import Testing
         let controller = try SingleController()
         let (core, election) = (controller.core, controller.election)
         var (terms, reasons, frozenChanges) = ([Term](), [String](), 0)
-        controller.perform = { if case .acting(let term) = $0 { terms.append(term) } }
+        controller.perform = { if case .active(let term) = $0 { terms.append(term) } }
         election.onStandDown = { reasons.append($0.message) }
         election.onChangeWhileFrozen = { frozenChanges += 1 }
         #expect(throws: DatabaseError.self) { try core.requireController() }
         try controller.run([
-            { core.isActing },
+            { core.isActive },
             {
                 election.freeze(DatabaseError(.unavailable, "migrating"))
                 election.leadershipChanged()
@@ -25,7 +25,7 @@ import Testing
                 election.leadershipChanged()
                 return true
             },
-            { core.isActing },
+            { core.isActive },
         ])
         #expect(reasons == ["migrating"])
         #expect(terms.count == 2 && terms[0] < terms[1])

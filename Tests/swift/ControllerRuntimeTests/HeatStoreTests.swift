@@ -96,9 +96,9 @@ import Testing
         let file = HeatFile(path: directory.path + "/heat", cluster: 7)
         try file.write(Self.records)
         let whole = try #require(try DurableFile.read(file.path))
-        for place in stride(from: 0, to: whole.count, by: 7) {
+        for index in stride(from: 0, to: whole.count, by: 7) {
             var bytes = whole
-            bytes[place] ^= 1
+            bytes[index] ^= 1
             try DurableFile.replace(file.path, with: bytes)
             #expect(throws: DatabaseError.self) { try file.read() }
         }

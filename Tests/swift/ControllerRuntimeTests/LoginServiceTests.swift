@@ -18,7 +18,7 @@ import Testing
         let caller = SilentCaller()
         var (verifier, verbs) = (Bytes?.none, [String]())
         try controller.run([
-            { controller.core.isActing },
+            { controller.core.isActive },
             {
                 try? logins.verify(
                     [1], of: Identity(.user, "anna"), from: caller.address, tool: "kvctl"

@@ -69,7 +69,7 @@ final class SilentCaller: AdminCaller {
     let address = SocketAddress(host: "10.0.0.1", port: 1)
     var requestsWaiting = 0
 
-    func answer(_ token: UInt32, _ json: Bytes) {}
+    func reply(_ token: UInt32, _ json: Bytes) {}
 
     func call(_ verb: String, token: UInt32) -> AdminCall {
         AdminCall(verb: verb, isDry: false, token: token, caller: self)

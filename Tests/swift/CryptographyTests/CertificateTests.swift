@@ -4,30 +4,34 @@ import SecurityCore
 import Testing
 
 struct CertificateTests {
-    private let seal = Bytes(repeating: 7, count: 32)
+    private let rootSecret = Bytes(repeating: 7, count: 32)
     private let now: Int64 = 1_800_000_000
 
     @Test func aSealHasTheSameAuthorityEverywhere() {
-        let (one, other) = (Signer(seal: seal, number: 1), Signer(seal: seal, number: 1))
+        let (one, other) = (
+            Signer(rootSecret: rootSecret, number: 1), Signer(rootSecret: rootSecret, number: 1)
+        )
         #expect(one.certificate.publicKey == other.certificate.publicKey)
-        #expect(Signer(seal: seal, number: 2).certificate.publicKey != one.certificate.publicKey)
+        #expect(
+            Signer(rootSecret: rootSecret, number: 2).certificate.publicKey
+                != one.certificate.publicKey)
         let holder = PrivateKey()
         let signed = one.sign(
             Identity(.node, "n"), publicKey: holder.publicKey, serial: 5, validity: now...now + 60)
         #expect(signed.isSigned(by: other.certificate))
-        #expect(!signed.isSigned(by: Signer(seal: seal, number: 2).certificate))
+        #expect(!signed.isSigned(by: Signer(rootSecret: rootSecret, number: 2).certificate))
     }
 
     /// The key of an authority must never become another one: every certificate rests on it.
     @Test func theKeyThatFollowsFromASealStays() {
-        let digest = SHA256.digest(Signer(seal: seal, number: 1).certificate.publicKey)
+        let digest = SHA256.digest(Signer(rootSecret: rootSecret, number: 1).certificate.publicKey)
         let text = digest.map { hex(UInt64($0), count: 2) }.joined()
         #expect(text == "17410ab63333fde420487566232da229a79cdea870bf4ec390b44ed4813fdd1d")
     }
 
     @Test func saysWhoHoldsIt() throws {
         let key = PrivateKey()
-        let made = Signer(seal: seal, number: 1).sign(
+        let made = Signer(rootSecret: rootSecret, number: 1).sign(
             Identity(.router, "r-1"), publicKey: key.publicKey, serial: 1 << 62 | 9,
             validity: now...now + 3_600)
         let read = try #require(Certificate(der: made.der))
@@ -61,7 +65,7 @@ struct CertificateTests {
 
     @Test func signaturesAreOfTheHolder() {
         let (key, other) = (PrivateKey(), PrivateKey())
-        let certificate = Signer(seal: seal, number: 1).sign(
+        let certificate = Signer(rootSecret: rootSecret, number: 1).sign(
             Identity(.user, "anna"), publicKey: key.publicKey, serial: 1, validity: now...now + 1)
         let message = Bytes("message".utf8)
         #expect(certificate.verifies(key.sign(message), of: message))
@@ -88,7 +92,7 @@ struct ForeignKeyTests {
             -----END PRIVATE KEY-----
             """
         let key = try #require(PrivateKey(pem: Bytes(pem.utf8)))
-        let certificate = Signer(seal: Bytes(repeating: 7, count: 32), number: 1).sign(
+        let certificate = Signer(rootSecret: Bytes(repeating: 7, count: 32), number: 1).sign(
             Identity(.node, "n"), publicKey: key.publicKey, serial: 5, validity: 0...60)
         #expect(certificate.verifies(key.sign([1, 2]), of: [1, 2]))
         #expect(!certificate.verifies(key.sign([1, 2]), of: [1, 3]))
@@ -99,13 +103,13 @@ struct ForeignKeyTests {
 
     /// Anybody can send one.
     @Test func aCertificateWithAnUnknownKindOfKeyIsNone() throws {
-        let certificate = Signer(seal: Bytes(repeating: 7, count: 32), number: 1).certificate
+        let certificate = Signer(rootSecret: Bytes(repeating: 7, count: 32), number: 1).certificate
         // `id-ecPublicKey`, and another number in its place.
         let kind: Bytes = [0x06, 0x07, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 0x02, 0x01]
         var der = certificate.der
-        let place = try #require(
+        let index = try #require(
             (0..<der.count - kind.count).first { der[$0..<$0 + kind.count].elementsEqual(kind) })
-        der[place + kind.count - 1] = 0x63
+        der[index + kind.count - 1] = 0x63
         #expect(Certificate(der: der) == nil)
     }
 }

@@ -22,9 +22,9 @@ import Testing
         #expect(EncryptedBlock.open(sealed, key: key, number: 8, bound: [9]) == nil)
         #expect(EncryptedBlock.open(sealed, key: key, number: 7, bound: [8]) == nil)
         #expect(EncryptedBlock.open(sealed, key: key.reversed(), number: 7, bound: [9]) == nil)
-        for place in sealed.indices {
+        for index in sealed.indices {
             var damaged = sealed
-            damaged[place] ^= 1
+            damaged[index] ^= 1
             #expect(EncryptedBlock.open(damaged, key: key, number: 7, bound: [9]) == nil)
         }
         #expect(EncryptedBlock.open([1], key: key, number: 7, bound: [9]) == nil)

@@ -10,23 +10,23 @@ struct RootSecretTests {
     private func authority(_ secret: Bytes, _ number: UInt32) -> CertificateAuthority {
         CertificateAuthority(
             number: number, .signing,
-            certificate: Signer(seal: secret, number: number).certificate.der)
+            certificate: Signer(rootSecret: secret, number: number).certificate.der)
     }
 
     @Test func findsTheSecretOfEachAuthority() {
         let (first, second) = (authority(old, 1), authority(new, 2))
         for known in [first, second] {
-            let signer = RootSecret.signer(for: known, seal: old + new)
+            let signer = RootSecret.signer(for: known, rootSecret: old + new)
             #expect(signer?.certificate.publicKey == Certificate(der: known.certificate)?.publicKey)
         }
-        #expect(RootSecret.signer(for: second, seal: old) == nil)
-        #expect(RootSecret.signer(for: first, seal: []) == nil)
-        #expect(RootSecret.signer(for: first, seal: Bytes(old.dropLast())) == nil)
+        #expect(RootSecret.signer(for: second, rootSecret: old) == nil)
+        #expect(RootSecret.signer(for: first, rootSecret: []) == nil)
+        #expect(RootSecret.signer(for: first, rootSecret: Bytes(old.dropLast())) == nil)
         let foreign = CertificateAuthority(number: 0, .signing, certificate: first.certificate)
-        #expect(RootSecret.signer(for: foreign, seal: old) == nil)
+        #expect(RootSecret.signer(for: foreign, rootSecret: old) == nil)
         #expect(
             RootSecret.newest(old + new, number: 3)?.certificate.publicKey
-                == Signer(seal: new, number: 3).certificate.publicKey)
+                == Signer(rootSecret: new, number: 3).certificate.publicKey)
     }
 
     /// A machine that was off while the authority was exchanged knows only the one before.
@@ -34,7 +34,7 @@ struct RootSecretTests {
         var (first, second) = (authority(old, 1), authority(new, 2))
         first.phase = .leaving
         let state = SecurityState(authorities: [first, second])
-        let signer = try #require(RootSecret.signing(in: state, seal: old + new))
+        let signer = try #require(RootSecret.signing(in: state, rootSecret: old + new))
         let key = PrivateKey()
         let now: Int64 = 1_800_000_000
         let own = signer.sign(
@@ -47,7 +47,8 @@ struct RootSecretTests {
         }
         second.phase = .coming
         first.phase = .signing
-        let before = RootSecret.signing(in: SecurityState(authorities: [first, second]), seal: old)
+        let before = RootSecret.signing(
+            in: SecurityState(authorities: [first, second]), rootSecret: old)
         #expect(before?.certificate.publicKey == Certificate(der: first.certificate)?.publicKey)
     }
 

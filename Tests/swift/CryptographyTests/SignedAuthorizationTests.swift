@@ -4,7 +4,7 @@ import SecurityCore
 import Testing
 
 struct SignedAuthorizationTests {
-    private let signer = Signer(seal: Bytes(repeating: 7, count: 32), number: 1)
+    private let signer = Signer(rootSecret: Bytes(repeating: 7, count: 32), number: 1)
     private let key = PrivateKey()
     private let anna = Identity(.user, "anna")
     private let now: UInt64 = 1_800_000_000
@@ -56,7 +56,7 @@ struct SignedAuthorizationTests {
 
     @Test func restsOnACertificateThatHolds() {
         let validity = Int64(now) - 10...Int64(now) + 3_600
-        let stranger = Signer(seal: Bytes(repeating: 8, count: 32), number: 1)
+        let stranger = Signer(rootSecret: Bytes(repeating: 8, count: 32), number: 1)
         refuses("unknown CA") { try read(proof(certificate(stranger, validity))) }
         refuses("has expired, or") { try read(proof(certificate(signer, 0...Int64(now) - 1))) }
         var later = state

@@ -61,7 +61,7 @@ extension TLSSession {
 }
 
 struct TLSTests {
-    private let signer = Signer(seal: Bytes(repeating: 1, count: 32), number: 1)
+    private let signer = Signer(rootSecret: Bytes(repeating: 1, count: 32), number: 1)
     private let now = Int64(time(nil))
 
     private func member(
@@ -251,7 +251,7 @@ struct TLSTests {
     }
 
     @Test func theOtherSideIsRefused() throws {
-        let stranger = Signer(seal: Bytes(repeating: 2, count: 32), number: 1)
+        let stranger = Signer(rootSecret: Bytes(repeating: 2, count: 32), number: 1)
         let member = member(Identity(.node, "a"), by: stranger)
         let accepts = TLSContext.Side.accepts(asks: true)
         for (client, server) in [
@@ -285,7 +285,8 @@ struct TLSTests {
 
     /// Which is not trusted itself: operators may name the authority between only.
     @Test func anAuthorityNeedsNoneAboveIt() throws {
-        let between = Signer(seal: Bytes(repeating: 2, count: 32), number: 2).vouched(by: signer)
+        let between = Signer(rootSecret: Bytes(repeating: 2, count: 32), number: 2).vouched(
+            by: signer)
         let server = member(Identity(.node, "b"), by: between)
         let wire = Wire(
             try context(.dials, nil, trusts: [between]),

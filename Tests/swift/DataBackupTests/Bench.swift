@@ -119,8 +119,8 @@ struct Bench {
         return object.name
     }
 
-    func records(at moment: UInt64, in range: KeyRange = .all) -> [RecordChange] {
-        history.values.compactMap { $0.last { $0.sequencer <= Self.at(moment) } }
+    func records(at time: UInt64, in range: KeyRange = .all) -> [RecordChange] {
+        history.values.compactMap { $0.last { $0.sequencer <= Self.at(time) } }
             .filter { $0.record != nil && range.contains($0.key) }
             .sorted { compareBytes($0.key, $1.key) < 0 }
     }
@@ -145,9 +145,9 @@ struct Bench {
 
     /// As a restore reads it, in pieces.
     func restored(
-        _ known: Archive, at moment: UInt64, in range: KeyRange = .all
+        _ known: Archive, at time: UInt64, in range: KeyRange = .all
     ) throws -> [RecordChange] {
-        let plan = try Coverage(known).plan(Self.table, range, at: Self.at(moment))
+        let plan = try Coverage(known).plan(Self.table, range, at: Self.at(time))
         var reader = StateReader(archive, plan)
         var records: [RecordChange] = []
         while true {

@@ -47,7 +47,9 @@ private final class TroubledStore: ObjectStore {
 }
 
 @Suite struct CatalogueTests {
-    private static let kept = [PinnedRecoveryPoint(moment: Bench.at(5), note: "before the release")]
+    private static let kept = [
+        PinnedRecoveryPoint(recoveryPoint: Bench.at(5), note: "before the release")
+    ]
 
     /// A controller may still be at work on the backup when the next one acts.
     @Test func nobodyUndoesWhatAnotherOneStored() throws {

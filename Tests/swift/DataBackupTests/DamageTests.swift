@@ -66,9 +66,10 @@ private struct SmallBackup {
         let damaged = left.keys.filter { left[$0] != objects[$0] }
         #expect(Set(verified.findings.map(\.name)).isSuperset(of: damaged), label)
 
-        func restore(at moment: Sequencer?, skipsGaps: Bool = false) throws -> [RecordChange] {
+        func restore(at recoveryPoint: Sequencer?, skipsGaps: Bool = false) throws -> [RecordChange]
+        {
             let coverage = Coverage(assessment.archive, skipsGaps: skipsGaps)
-            var reader = StateReader(archive, try coverage.plan(Bench.table, at: moment))
+            var reader = StateReader(archive, try coverage.plan(Bench.table, at: recoveryPoint))
             return try reader.next(1 << 20)
         }
         if let latest = assessment.latestRestorable {

@@ -33,11 +33,11 @@ import Testing
         let last = bench.index
         let part = KeyRange(start: Bytes("key-15".utf8), end: Bytes("key-27".utf8))
         for _ in 0..<25 {
-            let moment = 1 + bench.random.below(last)
-            #expect(try bench.restored(known, at: moment) == bench.records(at: moment))
+            let time = 1 + bench.random.below(last)
+            #expect(try bench.restored(known, at: time) == bench.records(at: time))
             #expect(
-                try bench.restored(known, at: moment, in: part)
-                    == bench.records(at: moment, in: part))
+                try bench.restored(known, at: time, in: part)
+                    == bench.records(at: time, in: part))
         }
     }
 
@@ -53,7 +53,7 @@ import Testing
     @Test func aCatalogueMakesTheNextLookQuick() throws {
         var bench = try filled(seed: 3)
         var known = try bench.archive.load()
-        known.kept = [PinnedRecoveryPoint(moment: Bench.at(5), note: "first")]
+        known.kept = [PinnedRecoveryPoint(recoveryPoint: Bench.at(5), note: "first")]
         try bench.archive.store(catalogue: known)
         bench.write(50)
         let newest = try bench.storeChanges()
@@ -84,8 +84,8 @@ import Testing
         #expect(refused == 0 && bench.store.names("c") == [])
         for known in [known, try bench.archive.load()] {
             #expect(known.unusable == [])
-            for moment in [2, 99, 100, 500, bench.index] {
-                #expect(try bench.restored(known, at: moment) == bench.records(at: moment))
+            for time in [2, 99, 100, 500, bench.index] {
+                #expect(try bench.restored(known, at: time) == bench.records(at: time))
             }
         }
         #expect(try bench.archive.verify { _, _ in }.findings.isEmpty)
@@ -101,8 +101,8 @@ import Testing
         bench.store.isLocked.withLock { $0 = false }
         #expect(try bench.archive.deleteSurplus(&known, before: Bench.at(horizon)) == 0)
         #expect(known.sets.count < 12 && known.pages.count < 6)
-        for moment in [horizon, bench.index] {
-            #expect(try bench.restored(known, at: moment) == bench.records(at: moment))
+        for time in [horizon, bench.index] {
+            #expect(try bench.restored(known, at: time) == bench.records(at: time))
         }
         #expect(throws: CoverageGap.self) {
             try Coverage(known).plan(Bench.table, at: Bench.at(100))
@@ -114,15 +114,15 @@ import Testing
     @Test func aDamagedObjectIsFoundAndPassedBy() throws {
         let bench = try filled(seed: 6)
         let known = try bench.archive.load()
-        let moment = bench.index
+        let time = bench.index
         let page = try #require(
-            try Coverage(known).plan(Bench.table, at: Bench.at(moment)).pieces.last?.page)
+            try Coverage(known).plan(Bench.table, at: Bench.at(time)).pieces.last?.page)
         bench.store.damage(page.name)
-        #expect(throws: DatabaseError.self) { try bench.restored(known, at: moment) }
+        #expect(throws: DatabaseError.self) { try bench.restored(known, at: time) }
         // The next look knows it, and goes from an older page.
         let again = try bench.archive.load()
         #expect(again.unusable == [page.name])
-        #expect(try bench.restored(again, at: moment) == bench.records(at: moment))
+        #expect(try bench.restored(again, at: time) == bench.records(at: time))
         #expect(try bench.archive.verify { _, _ in }.findings.map(\.name) == [page.name])
         // Once somebody has put it back it is as good as any.
         bench.store.damage(page.name)
@@ -153,12 +153,12 @@ import Testing
         bench.write(3)
         let name = try bench.storeChanges()
         let whole = try bench.store.get(name)
-        for place in whole.indices {
+        for index in whole.indices {
             var damaged = whole
-            damaged[place] ^= UInt8(1 << (place % 8))
+            damaged[index] ^= UInt8(1 << (index % 8))
             try bench.store.put(name, damaged)
             #expect(
-                try bench.archive.verify { _, _ in }.findings.map(\.name) == [name], "byte \(place)"
+                try bench.archive.verify { _, _ in }.findings.map(\.name) == [name], "byte \(index)"
             )
         }
         for count in [0, 7, whole.count / 2, whole.count - 1] {

@@ -97,8 +97,8 @@ import Testing
 
     @Test func namesAreThoseOfNodesZonesAndControllers() throws {
         var copy = SampleCluster.copy(of: SampleCluster.fleet())
-        for place in copy.members.indices {
-            copy.members[place].registration.zone = place < 2 ? "a" : "node-3"
+        for index in copy.members.indices {
+            copy.members[index].registration.zone = index < 2 ? "a" : "node-3"
         }
         #expect(try lose("node-1", copy).nodes == ["node-1"])
         #expect(try lose("a", copy).nodes == ["node-0", "node-1"])

@@ -9,22 +9,22 @@ import Testing
 
 @Suite struct FleetTests {
     private static let id = GroupID(1)
-    private static let places = (1...4 as ClosedRange<UInt32>).map {
+    private static let placements = (1...4 as ClosedRange<UInt32>).map {
         Placement(replica: ReplicaID($0), node: NodeID($0), disk: 0)
     }
     private static let group = Group(
-        id: id, engine: .lsm, placements: Array(places[..<3]), state: .active)
+        id: id, engine: .lsm, placements: Array(placements[..<3]), state: .active)
 
     /// Node 0 leads a group on nodes 0 to 2, in term 1. Node 3 is empty.
     private static func fleet(_ timings: FleetTimings?) -> Fleet {
         var fleet = Fleet(timings: timings)
-        for (node, place) in places.enumerated() {
+        for (node, placement) in placements.enumerated() {
             fleet.nodes.append(
                 SimulatedNode(
                     name: "\(node)", zone: "", isSpare: false, rpcAddress: "", adminAddress: "",
                     disks: []))
-            fleet.admit(node, as: place.node, cluster: 1)
-            if node < 3 { fleet.expect(.createReplica(group, place.replica), on: node) }
+            fleet.admit(node, as: placement.node, cluster: 1)
+            if node < 3 { fleet.expect(.createReplica(group, placement.replica), on: node) }
         }
         fleet.expect(.nominate(id, ReplicaID(1), Term(1)), on: 0)
         return fleet
@@ -35,23 +35,23 @@ import Testing
     ) {
         var fleet = Self.fleet(timings)
         fleet.expect(.nominate(Self.id, ReplicaID(2), Term(1)), on: 1, .fenced)
-        fleet.expect(.addLearner(Self.id, Self.places[3]), on: 1, .notLeader)
+        fleet.expect(.addLearner(Self.id, Self.placements[3]), on: 1, .notLeader)
         fleet.expect(.removeLearner(Self.id, ReplicaID(2)), on: 0, .refused)
         fleet.expect(.removeReplica(Self.id, ReplicaID(1), reason: ""), on: 0, .refused)
-        fleet.expect(.createLearner(Self.group, Self.places[3]), on: 0, .refused)
-        fleet.expect(.createLearner(Self.group, Self.places[3]), on: 3)
+        fleet.expect(.createLearner(Self.group, Self.placements[3]), on: 0, .refused)
+        fleet.expect(.createLearner(Self.group, Self.placements[3]), on: 3)
         fleet.expect(.nominate(Self.id, ReplicaID(4), Term(2)), on: 3, .refused)
-        fleet.expect(.replaceVoters(Self.id, Array(Self.places[1...])), on: 0, .refused)
+        fleet.expect(.replaceVoters(Self.id, Array(Self.placements[1...])), on: 0, .refused)
         fleet.expect(.removeReplica(Self.id, ReplicaID(4), reason: ""), on: 3)
-        fleet.expect(.createLearner(Self.group, Self.places[3]), on: 3, .fenced)
+        fleet.expect(.createLearner(Self.group, Self.placements[3]), on: 3, .fenced)
         #expect(fleet.nodes.map(\.leads) == [[Self.id], [], [], []])
     }
 
     @Test func aReplacedLeaderHandsOverWithoutAnOutage() {
         var fleet = Self.fleet(.atOnce)
-        fleet.expect(.createLearner(Self.group, Self.places[3]), on: 3)
-        fleet.expect(.addLearner(Self.id, Self.places[3]), on: 0)
-        fleet.expect(.replaceVoters(Self.id, Array(Self.places[1...])), on: 0)
+        fleet.expect(.createLearner(Self.group, Self.placements[3]), on: 3)
+        fleet.expect(.addLearner(Self.id, Self.placements[3]), on: 0)
+        fleet.expect(.replaceVoters(Self.id, Array(Self.placements[1...])), on: 0)
         #expect(fleet.nodes.map(\.leads) == [[], [Self.id], [], []])
         #expect(fleet.outages == [])
     }
@@ -126,7 +126,7 @@ import Testing
         }
         var question = Question()
         (question.nodes, question.seconds) = (["node-0"], 5)
-        let forecast = try Forecaster.answer(question, about: copy, SampleCluster.controllers)
+        let forecast = try Forecaster.response(question, about: copy, SampleCluster.controllers)
         #expect(forecast.outages.filter { $0.lasts == nil }.flatMap(\.groups) == [1, 2])
     }
 }

@@ -17,7 +17,7 @@ import Testing
     ) throws -> Forecast {
         var question = Question()
         body(&question)
-        return try Forecaster.answer(question, about: copy, SampleCluster.controllers)
+        return try Forecaster.response(question, about: copy, SampleCluster.controllers)
     }
 
     @Test func aSpareTakesOverFromANodeThatDies() throws {
@@ -66,7 +66,8 @@ import Testing
             let table = LeaderlessGroup.Table(
                 name: "q\(id)", reads: 2, writes: writes, isSloppy: false)
             controllers.leaderless.append(
-                LeaderlessGroup(id: id, tables: [table], owners: owners, substitutes: [], copies: 3)
+                LeaderlessGroup(
+                    id: id, tables: [table], owners: owners, hintReplicas: [], copies: 3)
             )
         }
         group(7, ["node-0", "node-1", "node-2"])
@@ -74,7 +75,7 @@ import Testing
         group(9, ["node-0", "node-1", "node-2"], writes: 3)
         var question = Question()
         question.nodes = ["node-1"]
-        let forecast = try Forecaster.answer(
+        let forecast = try Forecaster.response(
             question, about: SampleCluster.copy(of: SampleCluster.fleet()), controllers)
         let outage = try #require(forecast.outages.first { $0.tables == ["q8"] })
         #expect(outage.groups == [8] && outage.lasts == nil)
@@ -96,27 +97,27 @@ import Testing
                     .init(name: "strict", reads: 2, writes: 2, isSloppy: false),
                     .init(name: "sloppy", reads: 2, writes: 2, isSloppy: true),
                     .init(name: "weak", reads: 1, writes: 1, isSloppy: false),
-                ], owners: ["node-0", "node-1", "node-2"], substitutes: ["node-3"], copies: 3)
+                ], owners: ["node-0", "node-1", "node-2"], hintReplicas: ["node-3"], copies: 3)
         ]
         var question = Question()
         (question.nodes, question.seconds) = (lost, 1)
-        let forecast = try Forecaster.answer(
+        let forecast = try Forecaster.response(
             question, about: SampleCluster.copy(of: SampleCluster.fleet()), controllers)
         #expect(forecast.outages.first { $0.groups == [7] }?.tables == stopped)
         // The weak one is served on, by the last owner.
         #expect(forecast.dangers.contains { $0.nodes == ["node-2"] && $0.groups == [7] })
     }
 
-    @Test func theSameQuestionHasTheSameAnswer() throws {
+    @Test func theSameQuestionHasTheSameResponse() throws {
         let copy = SampleCluster.copy(of: SampleCluster.fleet())
-        func answer() throws -> Forecast {
+        func respond() throws -> Forecast {
             try ask(try ClusterCopy(copy.encode())) { question in
                 question.nodes = ["node-1"]
                 question.load = [.init(percent: 300)]
                 question.added = 1
             }
         }
-        #expect(try answer() == answer())
+        #expect(try respond() == respond())
     }
 
     @Test func aGroupWithoutAMajorityStaysDown() throws {
@@ -278,7 +279,7 @@ import Testing
         do throws(DatabaseError) {
             var question = Question()
             question.data = [.init(table: "orders", percent: 200)]
-            _ = try Forecaster.answer(question, about: copy, SampleCluster.controllers)
+            _ = try Forecaster.response(question, about: copy, SampleCluster.controllers)
             Issue.record("there is no such table")
         } catch {
             #expect(Golden.mismatch(error.message, "unknown table") == nil)
@@ -334,9 +335,9 @@ import Testing
             steps.append(step)
             var copy = SampleCluster.copy(of: fleet)
             for isLeaderSilent in [false, true] {
-                for place in copy.members.indices where isLeaderSilent {
-                    for replica in copy.members[place].heartbeat.replicas.indices {
-                        copy.members[place].heartbeat.replicas[replica].members = []
+                for index in copy.members.indices where isLeaderSilent {
+                    for replica in copy.members[index].heartbeat.replicas.indices {
+                        copy.members[index].heartbeat.replicas[replica].members = []
                     }
                 }
                 let forecast = try ask(copy) { $0.seconds = 20 }

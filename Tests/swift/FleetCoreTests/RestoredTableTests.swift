@@ -16,13 +16,14 @@ import Testing
             id: TableID(9), name: "gone", partitioning: .range, engine: .lsm, replicas: 3,
             state: .active)
         let records = ArchivedRecords(
-            cluster: 5, table: source.id, moment: Sequencer(time: 3, counter: 0, node: NodeID(1)))
+            cluster: 5, table: source.id,
+            recoveryPoint: Sequencer(time: 3, counter: 0, node: NodeID(1)))
         try fleet.ask(
             .restoreTable(RestoreRequest(records: records, source: source, name: "again")))
         fleet.pass(milliseconds: 2_000)
         #expect(fleet.failure == nil)
         #expect(fleet.controller.storedOperations.last?.record.step == .copying)
-        let forecast = try Forecaster.answer(
+        let forecast = try Forecaster.response(
             Question(), about: SampleCluster.copy(of: fleet), SampleCluster.controllers)
         #expect(!forecast.events.contains { $0.kind == "operation" })
     }

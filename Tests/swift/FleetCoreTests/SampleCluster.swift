@@ -9,7 +9,7 @@ import ShardCore
 enum SampleCluster {
     static let madeAt: UInt64 = 1_800_000_000_000
     static let controllers = ControllerCensus(
-        names: ["controller-1", "controller-2", "controller-3"], acting: "controller-2",
+        names: ["controller-1", "controller-2", "controller-3"], activeController: "controller-2",
         live: ["controller-1", "controller-2", "controller-3"], needed: 2)
 
     /// One table with eight shards in two groups, on nodes that have a zone each.
@@ -43,12 +43,12 @@ enum SampleCluster {
     ) {
         let cost = LoadCost(reads: UInt64(requests), writes: 0, listed: listed)
         let shards = fleet.controller.shards.elements.filter { $0.group == group }
-        for place in copy.members.indices {
-            let leads = copy.members[place].heartbeat.replicas.contains {
+        for index in copy.members.indices {
+            let leads = copy.members[index].heartbeat.replicas.contains {
                 $0.group == group && $0.role == .leader
             }
             guard leads else { continue }
-            var load = copy.members[place].heartbeat.load ?? LoadReport(groups: [], shards: [])
+            var load = copy.members[index].heartbeat.load ?? LoadReport(groups: [], shards: [])
             load.groups.removeAll { $0.group == group }
             load.groups.append(
                 GroupLoad(
@@ -57,8 +57,8 @@ enum SampleCluster {
             load.shards += shards.map {
                 ShardLoad(shard: $0.id, epoch: $0.epoch, reads: requests, writes: 0, cost: cost)
             }
-            copy.members[place].heartbeat.load = load
-            copy.members[place].heartbeat.shards += shards.map {
+            copy.members[index].heartbeat.load = load
+            copy.members[index].heartbeat.shards += shards.map {
                 ShardReport(shard: $0.id, epoch: $0.epoch, bytes: bytes, records: bytes / 100)
             }
         }

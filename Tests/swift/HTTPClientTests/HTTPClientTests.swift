@@ -8,36 +8,36 @@ import TestKit
 import Testing
 
 @Suite struct HTTPClientTests {
-    @Test func aRequestArrivesWholeAndItsAnswerToo() throws {
+    @Test func aRequestArrivesWholeAndItsResponseToo() throws {
         let body = Bytes((0..<300_000).map { UInt8(truncatingIfNeeded: $0 &* 7) })
         let server = LoopbackServer { request, responder in
             let isWhole = request.body == body && request.header("X-Colour") == "red"
-            responder.answer(isWhole ? "200 OK" : "400 Bad", "\(request.line)")
+            responder.respond(isWhole ? "200 OK" : "400 Bad", "\(request.line)")
         }
         defer { server.close() }
         let client = try HTTPClient()
-        let answer = try client.perform(
+        let response = try client.perform(
             HTTPRequest(
                 "PUT", "\(server.url)/a/b?c=d", headers: [HTTPHeader("X-Colour", "red")],
                 body: body))
-        #expect(answer.status == 200)
-        #expect(String(decoding: answer.body, as: UTF8.self) == "PUT /a/b?c=d HTTP/1.1")
+        #expect(response.status == 200)
+        #expect(String(decoding: response.body, as: UTF8.self) == "PUT /a/b?c=d HTTP/1.1")
     }
 
     @Test func connectionsAreKept() throws {
-        let server = LoopbackServer { _, responder in responder.answer("404 Not Found", "no") }
+        let server = LoopbackServer { _, responder in responder.respond("404 Not Found", "no") }
         defer { server.close() }
         let client = try HTTPClient()
         for _ in 0..<5 {
-            let answer = try client.perform(HTTPRequest("POST", server.url, body: []))
-            #expect(answer.status == 404 && !answer.isSuccess)
+            let response = try client.perform(HTTPRequest("POST", server.url, body: []))
+            #expect(response.status == 404 && !response.isSuccess)
         }
         #expect(server.connections.withLock { $0 } == 1)
     }
 
     @Test func basicAuthenticationIsSent() throws {
         let server = LoopbackServer { request, responder in
-            responder.answer("200 OK", request.header("Authorization") ?? "none")
+            responder.respond("200 OK", request.header("Authorization") ?? "none")
         }
         defer { server.close() }
         var security = HTTPSecurity()
@@ -61,9 +61,9 @@ import Testing
         #expect(error?.cause == .timeout)
     }
 
-    @Test func anAnswerThatIsTooLongIsAnError() throws {
+    @Test func anResponseThatIsTooLongIsAnError() throws {
         let server = LoopbackServer { _, responder in
-            responder.answer("200 OK", String(repeating: "x", count: 5_000))
+            responder.respond("200 OK", String(repeating: "x", count: 5_000))
         }
         defer { server.close() }
         var request = HTTPRequest("GET", "\(server.url)/secret")
@@ -104,11 +104,11 @@ import Testing
         let seen = Mutex<String>("")
         var request = HTTPRequest("POST", server.url, body: Bytes("{}".utf8))
         request.timeout = nil
-        let answer = try HTTPClient().stream(request) { piece in
+        let response = try HTTPClient().stream(request) { piece in
             seen.withLock { $0 += String(decoding: piece, as: UTF8.self) }
             return false
         }
-        #expect(answer.status == 200 && answer.body.isEmpty)
+        #expect(response.status == 200 && response.body.isEmpty)
         #expect(seen.withLock { $0 } == "one")
     }
 
@@ -132,14 +132,14 @@ import Testing
     }
 
     @Test func aRefusedStreamHasItsBody() throws {
-        let server = LoopbackServer { _, responder in responder.answer("401 No", "who are you") }
+        let server = LoopbackServer { _, responder in responder.respond("401 No", "who are you") }
         defer { server.close() }
-        let answer = try HTTPClient().stream(HTTPRequest("POST", server.url, body: [])) { _ in
+        let response = try HTTPClient().stream(HTTPRequest("POST", server.url, body: [])) { _ in
             Issue.record("a piece of a refusal")
             return true
         }
-        #expect(answer.status == 401)
-        #expect(String(decoding: answer.body, as: UTF8.self) == "who are you")
+        #expect(response.status == 401)
+        #expect(String(decoding: response.body, as: UTF8.self) == "who are you")
     }
 
     @Test func textIsEscapedForSignatures() {

@@ -23,8 +23,8 @@ struct LevelTests {
         #expect(error?.code == .invalidRequest)
         #expect(
             error?.message
-                == "/data was written at format version \(newer.level) by 0.4.0; this is \(Product.version), "
-                + "which supports format versions up to \(own.level). Install 0.4.0 or later. Nothing was changed."
+                == "/data was written at format version \(newer.formatVersion) by 0.4.0; this is \(Product.version), "
+                + "which supports format versions up to \(own.formatVersion). Install 0.4.0 or later. Nothing was changed."
         )
     }
 }

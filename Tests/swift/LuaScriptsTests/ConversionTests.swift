@@ -31,17 +31,17 @@ import Testing
         "(12\r\n",
         "=5\r\ntxt:a\r\n", "%1\r\n:1\r\n*2\r\n:2\r\n:3\r\n", "~1\r\n:1\r\n",
     ])
-    func repliesSurviveARoundTrip(answer: String) {
-        runner.answer = answer
+    func repliesSurviveARoundTrip(response: String) {
+        runner.response = response
         let outcome = runner.outcome("redis.setresp(3) return redis.pcall('x')", version: .three)
-        #expect(outcome == .reply(Bytes(answer.utf8)))
+        #expect(outcome == .reply(Bytes(response.utf8)))
         _ = runner.outcome("redis.pcall('x')")
         #expect(runner.versions == [.three, .two])
     }
 
     @Test(arguments: ["", "$5\r\na\r\n", "*2\r\n:1\r\n", ":\r\n", "?1\r\n"])
-    func aMalformedReplyIsAnError(answer: String) {
-        runner.answer = answer
+    func aMalformedReplyIsAnError(response: String) {
+        runner.response = response
         #expect(runner.reply("return redis.call('x')").hasPrefix("-ERR"))
     }
 
@@ -80,7 +80,7 @@ import Testing
     }
 
     @Test func errorsNameTheScriptAndTheLine() {
-        runner.answer = "-NO way\r\n"
+        runner.response = "-NO way\r\n"
         let name = String(repeating: "10", count: 20)
         #expect(runner.reply("\nredis.call('x')") == "-NO way script: \(name), on @user_script:2.")
         #expect(runner.reply("return {pcall(redis.call, 'x')}") == "*2 $-1 $6 NO way")

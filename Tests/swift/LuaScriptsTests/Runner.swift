@@ -6,7 +6,7 @@ import RESP
 final class Runner {
     /// Its digest is twenty times the input's length.
     let interpreter = LuaInterpreter { Bytes(repeating: UInt8($0.count & 255), count: 20) }
-    var answer: String? = "+OK\r\n"
+    var response: String? = "+OK\r\n"
     private(set) var commands: [String] = []
     private(set) var versions: [RESPVersion] = []
 
@@ -27,7 +27,7 @@ final class Runner {
         ) { command, version in
             commands.append(String(decoding: command, as: UTF8.self))
             versions.append(version)
-            return answer.map { Bytes($0.utf8) }
+            return response.map { Bytes($0.utf8) }
         }
     }
 

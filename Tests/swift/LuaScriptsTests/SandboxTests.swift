@@ -31,7 +31,7 @@ import Testing
         "xpcall(function() redis.call('a') end, function() redis.call('b') end)",
     ])
     func anAbortCannotBeCaught(source: String) {
-        runner.answer = nil
+        runner.response = nil
         #expect(runner.outcome("\(source) redis.call('c')") == .aborted)
         #expect(runner.commands.count == 1)
         #expect(runner.reply("return 1") == ":1")

@@ -10,15 +10,15 @@ private final class MemoryStore: ObjectStore {
     let objects = Mutex<[String: Bytes]>([:])
     let isDown = Mutex(false)
     /// Every so many calls fail on their way back, after they were carried out.
-    let losesAnswers = Mutex((every: 0, count: 0))
+    let losesResponses = Mutex((every: 0, count: 0))
     let description = "memory"
 
     private func call() throws(DatabaseError) {
         if isDown.withLock({ $0 }) { throw DatabaseError(.unavailable, "memory is down") }
     }
 
-    private func answer() throws(DatabaseError) {
-        let lost = losesAnswers.withLock { state in
+    private func respond() throws(DatabaseError) {
+        let lost = losesResponses.withLock { state in
             state.count += 1
             return state.every > 0 && state.count % state.every == 0
         }
@@ -30,7 +30,7 @@ private final class MemoryStore: ObjectStore {
     ) throws(DatabaseError) {
         try call()
         objects.withLock { $0[name] = bytes }
-        try answer()
+        try respond()
     }
 
     func get(_ name: String, progress: (Int) -> Void) throws(DatabaseError) -> Bytes {
@@ -49,7 +49,7 @@ private final class MemoryStore: ObjectStore {
     func delete(_ name: String) throws(DatabaseError) {
         try call()
         objects.withLock { $0[name] = nil }
-        try answer()
+        try respond()
     }
 }
 
@@ -217,16 +217,16 @@ private struct Bench {
         }
     }
 
-    @Test func lostAnswersDoNoHarm() throws {
+    @Test func lostResponsesDoNoHarm() throws {
         var bench = Bench()
         _ = try bench.writer.begin()
         try bench.snapshot()
-        bench.store.losesAnswers.withLock { $0 = (every: 3, count: 0) }
+        bench.store.losesResponses.withLock { $0 = (every: 3, count: 0) }
         for _ in 1...50 {
             bench.change()
             try? bench.writer.flush()
         }
-        bench.store.losesAnswers.withLock { $0 = (every: 0, count: 0) }
+        bench.store.losesResponses.withLock { $0 = (every: 0, count: 0) }
         try bench.writer.flush()
         for revision in 0...50 {
             #expect(try bench.restored(revision) == bench.states[revision].records)
@@ -288,7 +288,7 @@ private struct Bench {
             #expect(try BackupArchive(bench.store).verify().findings.isEmpty, "\(when)")
         }
         if stopsAfter > 0 {
-            bench.store.losesAnswers.withLock { $0 = (every: stopsAfter, count: 0) }
+            bench.store.losesResponses.withLock { $0 = (every: stopsAfter, count: 0) }
         }
         for attempt in 0..<100 {
             try? bench.writer.prune(now: bench.now)
@@ -300,12 +300,12 @@ private struct Bench {
                     break
                 }
                 steps += 1
-                let lost = bench.store.losesAnswers.withLock { state in
+                let lost = bench.store.losesResponses.withLock { state in
                     defer { state.every = 0 }
                     return state
                 }
                 try check(bench, "step \(steps) of attempt \(attempt)")
-                bench.store.losesAnswers.withLock { $0 = lost }
+                bench.store.losesResponses.withLock { $0 = lost }
             }
             if stopsAfter == 0 { break }
         }

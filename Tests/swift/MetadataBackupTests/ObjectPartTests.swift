@@ -35,11 +35,11 @@ import Testing
             let range = request.header("Range") ?? "none"
             // One that knows no parts.
             if request.line.contains("old") {
-                responder.answer("200 OK", "0123456789")
+                responder.respond("200 OK", "0123456789")
             } else if request.line.contains("empty") {
-                responder.answer("416 Range Not Satisfiable", "<Code>InvalidRange</Code>")
+                responder.respond("416 Range Not Satisfiable", "<Code>InvalidRange</Code>")
             } else {
-                responder.answer("206 Partial Content", range)
+                responder.respond("206 Partial Content", range)
             }
         }
         defer { server.close() }
@@ -51,7 +51,7 @@ import Testing
         #expect(try store.get("empty", .last(2)) == [])
     }
 
-    @Test func theClockOfABucketIsThatOfItsAnswers() throws {
+    @Test func theClockOfABucketIsThatOfItsResponses() throws {
         let server = LoopbackServer { _, responder in
             responder.send(
                 "HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 1970 01:00:00 GMT\r\nContent-Length: 0\r\n\r\n"

@@ -29,7 +29,7 @@ import Testing
     @Test func listsEndWhereTheStoreSaysSo() throws {
         let server = LoopbackServer { request, responder in
             let isSecond = request.line.contains("continuation-token=next")
-            responder.answer(
+            responder.respond(
                 "200 OK",
                 isSecond
                     ? Self.listing(
@@ -49,8 +49,8 @@ import Testing
         PoorBucketTests.listing("<NextContinuationToken>same</NextContinuationToken>", "a/1"),
         "<html>Log in</html>",
     ])
-    func aListThatIsNotWholeIsNone(answer: String) throws {
-        let server = LoopbackServer { _, responder in responder.answer("200 OK", answer) }
+    func aListThatIsNotWholeIsNone(response: String) throws {
+        let server = LoopbackServer { _, responder in responder.respond("200 OK", response) }
         defer { server.close() }
         let store = try store(at: server)
         let error = #expect(throws: DatabaseError.self) { try store.list() }
@@ -59,7 +59,7 @@ import Testing
 
     @Test func namesAreReadHoweverTheyAreWritten() throws {
         let server = LoopbackServer { _, responder in
-            responder.answer(
+            responder.respond(
                 "200 OK",
                 Self.listing("", "a&#39;b/1&amp;lt;", "a&#x27;b/2", "a&apos;b/3<![CDATA[&none;]]>"))
         }
@@ -72,7 +72,7 @@ import Testing
         let requests = Mutex(0)
         let server = LoopbackServer { _, responder in
             requests.withLock { $0 += 1 }
-            responder.answer("403 Forbidden", "<Code>SignatureDoesNotMatch</Code>")
+            responder.respond("403 Forbidden", "<Code>SignatureDoesNotMatch</Code>")
         }
         defer { server.close() }
         let store = try store(at: server)
@@ -89,7 +89,7 @@ import Testing
     /// A file that is being written is no missing object.
     @Test func keysThatCannotBeReadAreNoMissingObject() throws {
         let server = LoopbackServer { _, responder in
-            responder.answer("400 Bad Request", "<Code>ExpiredToken</Code>")
+            responder.respond("400 Bad Request", "<Code>ExpiredToken</Code>")
         }
         defer { server.close() }
         let store = try store(at: server)

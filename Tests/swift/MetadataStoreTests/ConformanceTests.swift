@@ -44,16 +44,16 @@ import Testing
         let lost = MetadataTransaction(changes: [.put("d", "z", lease: LeaseID(9))])
         #expect(harness.commit(lost) == .failure(.leaseNotFound(LeaseID(9))))
         // The second of two in one flush is judged after the first.
-        var answers: [Result<Revision, MetadataError>] = []
+        var responses: [Result<Revision, MetadataError>] = []
         for value in ["p", "q"] {
             harness.store.commit(
                 MetadataTransaction(
                     comparisons: [.init("e", at: .none)], changes: [.put("e", value)])
-            ) { answers.append($0) }
+            ) { responses.append($0) }
         }
-        #expect(answers.isEmpty)
+        #expect(responses.isEmpty)
         harness.flush()
-        #expect(answers == [.success(Revision(3)), .failure(.conditionFailed(at: Revision(3)))])
+        #expect(responses == [.success(Revision(3)), .failure(.conditionFailed(at: Revision(3)))])
         #expect(harness.value("e") == "p")
     }
 
@@ -157,7 +157,7 @@ import Testing
         #expect(harness.get("a") == nil)
         #expect(harness.value("b") == "2")
         #expect(throws: MetadataError.leaseNotFound(lease)) { try harness.keepAlive(lease).get() }
-        let revoked: Result<Void, MetadataError> = harness.answer {
+        let revoked: Result<Void, MetadataError> = harness.response {
             harness.store.revoke(other, $0)
         }
         #expect(throws: Never.self) { try revoked.get() }

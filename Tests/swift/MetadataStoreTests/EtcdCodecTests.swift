@@ -27,19 +27,19 @@ import Testing
         #expect(Base64.decode(text) == all)
     }
 
-    @Test func readsWhatEtcdAnswers() throws {
-        let answer = try EtcdTransactionAnswer(
+    @Test func readsWhatEtcdResponses() throws {
+        let response = try EtcdTransactionResponse(
             parsing: Bytes(
                 #"""
                 {"header":{"cluster_id":"6012025715201963436","revision":"4"},"succeeded":true,
                  "responses":[{"response_range":{"kvs":[{"key":"YQ==","mod_revision":"3",
                  "create_revision":"2","value":"Mg==","lease":"7"}]}},{"response_put":{}}]}
                 """#.utf8))
-        #expect(answer.succeeded)
-        #expect(answer.header.cluster == 6_012_025_715_201_963_436)
-        #expect(answer.records.map(\.count) == [1, 0])
-        #expect(answer.records[0][0].key == Bytes("a".utf8))
-        #expect(answer.records[0][0].lease == 7)
+        #expect(response.succeeded)
+        #expect(response.header.cluster == 6_012_025_715_201_963_436)
+        #expect(response.records.map(\.count) == [1, 0])
+        #expect(response.records[0][0].key == Bytes("a".utf8))
+        #expect(response.records[0][0].lease == 7)
         let login = try EtcdLogin(
             parsing: Bytes(#"{"token":"\u00e9\n\ud83d\ude00\\\"", "n":-1.5e3}"#.utf8))
         #expect(login.token == "é\n😀\\\"")
@@ -55,7 +55,7 @@ import Testing
 
     @Test(arguments: 0..<20)
     func brokenJSONIsRefused(seed: UInt64) {
-        typealias Reply = EtcdReply<EtcdRangeAnswer>
+        typealias Reply = EtcdReply<EtcdRangeResponse>
         var random = SeededRandom(seed: seed)
         let whole = Bytes(
             (#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","mod_revision":"3"}],"#

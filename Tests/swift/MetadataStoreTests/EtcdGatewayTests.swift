@@ -74,13 +74,13 @@ private func etcd(
     LoopbackServer { request, responder in
         if request.line.contains("/auth/authenticate") {
             usleep(loginMicros)
-            return responder.answer("200 OK", #"{"header":{},"token":"\#(book.newToken())"}"#)
+            return responder.respond("200 OK", #"{"header":{},"token":"\#(book.newToken())"}"#)
         }
         let isKnown = book.take(request.header("Authorization"))
         if let refusal, !(hasUsers && isKnown) {
-            return responder.answer(refusal.status, refusal.body)
+            return responder.respond(refusal.status, refusal.body)
         }
-        responder.answer("200 OK", #"{"result":{"header":{},"ID":"7","TTL":"3"}}"# + "\n")
+        responder.respond("200 OK", #"{"result":{"header":{},"ID":"7","TTL":"3"}}"# + "\n")
     }
 }
 
@@ -162,14 +162,14 @@ private func etcd(
             let isEnabled = hasAuth.withLock { $0 }
             if request.line.contains("/auth/authenticate") {
                 let token = book.newToken()
-                if isEnabled { return responder.answer("200 OK", #"{"token":"\#(token)"}"#) }
-                responder.answer(
+                if isEnabled { return responder.respond("200 OK", #"{"token":"\#(token)"}"#) }
+                responder.respond(
                     "412 Precondition Failed",
                     #"{"code":9,"message":"etcdserver: authentication is not enabled"}"#)
             } else if isEnabled, !book.take(request.header("Authorization")) {
-                responder.answer(refusal.status, refusal.body)
+                responder.respond(refusal.status, refusal.body)
             } else {
-                responder.answer("200 OK", #"{"result":{"TTL":"3"}}"#)
+                responder.respond("200 OK", #"{"result":{"TTL":"3"}}"#)
             }
         }
         defer { server.close() }
@@ -233,7 +233,7 @@ private func etcd(
         func follow() -> (lines: Int, why: String) {
             let seen = Mutex(0)
             let failure = gateway.stream(EtcdPath.watch, [], abort: HTTPAbort()) {
-                (line: EtcdKeepAliveAnswer) in
+                (line: EtcdKeepAliveResponse) in
                 if line.seconds == 3 { seen.withLock { $0 += 1 } }
                 return true
             }
@@ -249,7 +249,7 @@ private func etcd(
     @Test(arguments: ["9223372036854775807", "18446744073709551615", "-1", "1e30"])
     func aTimeThatNobodyGrantsEndsNothing(seconds: String) throws {
         let server = LoopbackServer { _, responder in
-            responder.answer(
+            responder.respond(
                 "200 OK", #"{"result":{"ID":"7","TTL":"\#(seconds)"},"ID":"7","TTL":"\#(seconds)"}"#
             )
         }

@@ -15,7 +15,7 @@ import Testing
         let isFirstWatch = Atomic(true)
         let server = LoopbackServer { request, responder in
             guard request.line.contains(EtcdPath.watch) else {
-                return responder.answer("200 OK", Self.empty)
+                return responder.respond("200 OK", Self.empty)
             }
             if isFirstWatch.exchange(false, ordering: .relaxed) {
                 responder.send("HTTP/1.1 200 OK\r\n\r\n{")
@@ -35,7 +35,7 @@ import Testing
         let server = LoopbackServer { request, responder in
             guard !request.line.contains(EtcdPath.watch) else { return responder.waitForEnd() }
             let body = refusal.withLock { $0 }
-            responder.answer(body == nil ? "200 OK" : "400 Bad Request", body ?? Self.empty)
+            responder.respond(body == nil ? "200 OK" : "400 Bad Request", body ?? Self.empty)
         }
         defer { server.close() }
         var now = Instant.origin

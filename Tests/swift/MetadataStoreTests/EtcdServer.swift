@@ -23,8 +23,8 @@ final class EtcdServer: Sendable {
         self.port = port
         endpoint = "http://127.0.0.1:\(port)"
         // Tests are many and small: in memory, where there is such a place, their syncs cost nothing.
-        let place = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp"
-        var template = Array("\(place)/rangekeeper-etcd-XXXXXX".utf8CString)
+        let location = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp"
+        var template = Array("\(location)/rangekeeper-etcd-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { fatalError("mkdtemp: errno \(errno)") }
         let path = String(
             decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
@@ -61,34 +61,34 @@ final class EtcdServer: Sendable {
     /// Forgets the history of etcd up to now.
     func compact() {
         precondition(self !== Self.shared)
-        let answer = post("/v3/kv/range", #"{"key":"AA==","limit":"1"}"#)
-        guard let start = answer.firstRange(of: #""revision":""#) else {
-            fatalError("etcd answers \(answer)")
+        let response = post("/v3/kv/range", #"{"key":"AA==","limit":"1"}"#)
+        guard let start = response.firstRange(of: #""revision":""#) else {
+            fatalError("etcd answers \(response)")
         }
-        let revision = answer[start.upperBound...].prefix { $0.isNumber }
+        let revision = response[start.upperBound...].prefix { $0.isNumber }
         let result = post("/v3/kv/compaction", #"{"revision":"\#(revision)","physical":true}"#)
         precondition(result.contains("200 OK"), result)
     }
 
     /// The value of a key, in base64.
     func value(of key: String) -> String {
-        let answer = post("/v3/kv/range", #"{"key":"\#(base64(key))"}"#)
-        guard let start = answer.firstRange(of: #""value":""#) else {
-            fatalError("etcd answers \(answer)")
+        let response = post("/v3/kv/range", #"{"key":"\#(base64(key))"}"#)
+        guard let start = response.firstRange(of: #""value":""#) else {
+            fatalError("etcd answers \(response)")
         }
-        return String(answer[start.upperBound...].prefix { $0 != "\"" })
+        return String(response[start.upperBound...].prefix { $0 != "\"" })
     }
 
     /// Puts a value, in base64, behind the back of every store.
     func put(_ key: String, _ value: String) {
-        let answer = post("/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(value)"}"#)
-        precondition(answer.contains("200 OK"), answer)
+        let response = post("/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(value)"}"#)
+        precondition(response.contains("200 OK"), response)
     }
 
     /// Deletes a key behind the back of every store.
     func delete(_ key: String) {
-        let answer = post("/v3/kv/deleterange", #"{"key":"\#(base64(key))"}"#)
-        precondition(answer.contains("200 OK"), answer)
+        let response = post("/v3/kv/deleterange", #"{"key":"\#(base64(key))"}"#)
+        precondition(response.contains("200 OK"), response)
     }
 
     private func base64(_ text: String) -> String {
@@ -126,12 +126,12 @@ final class EtcdServer: Sendable {
         guard send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL)) == bytes.count else {
             fatalError("send: errno \(errno)")
         }
-        var answer: [UInt8] = []
+        var response: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4_096)
         while true {
             let count = read(descriptor, &buffer, buffer.count)
-            guard count > 0 else { return String(decoding: answer, as: UTF8.self) }
-            answer += buffer[..<count]
+            guard count > 0 else { return String(decoding: response, as: UTF8.self) }
+            response += buffer[..<count]
         }
     }
 

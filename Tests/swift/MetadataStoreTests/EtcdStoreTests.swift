@@ -29,24 +29,24 @@ import Testing
 
     /// An answer that is lost is not a transaction that is lost, and not one to be made twice.
     @Test(.enabled(if: EtcdServer.isInstalled, comment))
-    func lostAnswersAreSettled() throws {
+    func lostResponsesAreSettled() throws {
         let proxy = FaultyProxy(to: EtcdServer.shared.port)
         let store = try WaitingEtcdStore(settings([proxy.endpoint]))
         defer { store.close() }
-        var answers: [Result<Revision, MetadataError>] = []
+        var responses: [Result<Revision, MetadataError>] = []
         for number in 0..<20 {
-            if number % 4 == 1 { proxy.loseAnswers(number % 3 + 1, to: "/v3/kv/txn") }
-            store.commit(put("k\(number)", "")) { answers.append($0) }
+            if number % 4 == 1 { proxy.loseResponses(number % 3 + 1, to: "/v3/kv/txn") }
+            store.commit(put("k\(number)", "")) { responses.append($0) }
             store.flush()
         }
-        #expect(answers == (1...20).map { .success(Revision(UInt64($0))) })
+        #expect(responses == (1...20).map { .success(Revision(UInt64($0))) })
         #expect(proxy.answersLost >= 5)
         #expect(store.inner.state.revision == Revision(20))
     }
 
     /// While another store writes too, so that the lost one's place is soon some way back.
     @Test(.enabled(if: EtcdServer.isInstalled, comment))
-    func lostAnswersAmongOtherWriters() throws {
+    func lostResponsesAmongOtherWriters() throws {
         let prefix = EtcdServer.shared.newPrefix()
         let proxy = FaultyProxy(to: EtcdServer.shared.port)
         let store = try WaitingEtcdStore(settings([proxy.endpoint], prefix: prefix))
@@ -58,9 +58,9 @@ import Testing
         }
         var made = 0
         for number in 0..<15 {
-            proxy.loseAnswers(2, to: "/v3/kv/txn")
-            var answer: Result<Revision, MetadataError>?
-            store.commit(put("k\(number)", "", at: Revision.none)) { answer = $0 }
+            proxy.loseResponses(2, to: "/v3/kv/txn")
+            var response: Result<Revision, MetadataError>?
+            store.commit(put("k\(number)", "", at: Revision.none)) { response = $0 }
             store.inner.flush()
             for extra in 0..<3 {
                 other.commit(put("other", "\(number) \(extra)")) { result in
@@ -69,8 +69,8 @@ import Testing
                 other.flush()
             }
             store.flush()
-            guard case .success = answer else {
-                Issue.record("transaction \(number): \(String(describing: answer))")
+            guard case .success = response else {
+                Issue.record("transaction \(number): \(String(describing: response))")
                 continue
             }
             made += 1
@@ -89,20 +89,20 @@ import Testing
         let store = try WaitingEtcdStore(
             settings([dead, proxy.endpoint, EtcdServer.shared.endpoint]))
         defer { store.close() }
-        var answers: [Result<Revision, MetadataError>] = []
-        store.commit(put("a", "1")) { answers.append($0) }
+        var responses: [Result<Revision, MetadataError>] = []
+        store.commit(put("a", "1")) { responses.append($0) }
         store.flush()
         // Silent, not closed.
         proxy.stall(true)
-        store.commit(put("a", "2")) { answers.append($0) }
+        store.commit(put("a", "2")) { responses.append($0) }
         store.flush()
-        #expect(answers == [.success(Revision(1)), .success(Revision(2))])
+        #expect(responses == [.success(Revision(1)), .success(Revision(2))])
         #expect(store.inner.outage == nil)
         proxy.stall(false)
     }
 
     @Test(.enabled(if: EtcdServer.isInstalled, comment))
-    func whoWaitsIsToldWhenNoEndpointAnswers() throws {
+    func whoWaitsIsToldWhenNoEndpointResponses() throws {
         let proxy = FaultyProxy(to: EtcdServer.shared.port)
         var settings = settings([proxy.endpoint])
         settings.attemptTimeout = .milliseconds(300)
@@ -111,21 +111,21 @@ import Testing
         defer { store.close() }
         proxy.stall(true)
         var codes: [ErrorCode] = []
-        func note(_ result: Result<Revision, MetadataError>) {
+        func record(_ result: Result<Revision, MetadataError>) {
             if case .failure(.failed(let error)) = result { codes.append(error.code) }
         }
-        store.commit(put("a", "1"), note)
-        store.commit(put("b", "2"), note)
+        store.commit(put("a", "1"), record)
+        store.commit(put("b", "2"), record)
         store.flush()
         #expect(codes == [.unknownOutcome, .unavailable])
         #expect(store.inner.outage != nil)
         proxy.stall(false)
         // Found out by itself.
         #expect(store.wait(until: { store.inner.outage == nil }))
-        var answer: Result<Revision, MetadataError>?
-        store.commit(put("c", "3")) { answer = $0 }
+        var response: Result<Revision, MetadataError>?
+        store.commit(put("c", "3")) { response = $0 }
         store.flush()
-        #expect(throws: Never.self) { try answer?.get() }
+        #expect(throws: Never.self) { try response?.get() }
         // The second was surely not carried out, the first may have been, once.
         #expect(store.inner.state.get(Bytes("b".utf8)) == nil)
         let first = store.inner.state.get(Bytes("a".utf8))
@@ -139,8 +139,8 @@ import Testing
         let store = try WaitingEtcdStore(settings([proxy.endpoint]))
         defer { store.close() }
         proxy.fill(true)
-        var answers: [Result<Revision, MetadataError>] = []
-        store.commit(put("a", "1")) { answers.append($0) }
+        var responses: [Result<Revision, MetadataError>] = []
+        store.commit(put("a", "1")) { responses.append($0) }
         store.flush()
         #expect(store.inner.outage?.contains("database space exceeded") == true)
         // It is asked again four times a second.
@@ -149,9 +149,9 @@ import Testing
         #expect(store.inner.outage != nil)
         proxy.fill(false)
         #expect(store.wait(until: { store.inner.outage == nil }))
-        store.commit(put("a", "2")) { answers.append($0) }
+        store.commit(put("a", "2")) { responses.append($0) }
         store.flush()
-        #expect(answers.count == 2 && answers.last == .success(Revision(1)))
+        #expect(responses.count == 2 && responses.last == .success(Revision(1)))
     }
 
     /// Two stores show the same; the second follows by its watch.
@@ -289,16 +289,16 @@ import Testing
         }
         #expect(follower.wait(until: { follower.inner.state.revision == Revision(4) }))
         // The writer's watch is behind: only its next answer can tell it.
-        proxy.loseAnswers(1_000, to: "/v3/watch")
+        proxy.loseResponses(1_000, to: "/v3/watch")
         proxy.cut(true)
         proxy.cut(false)
         tampering.tamper(
             prefix, older: older, another: EtcdServer.shared.value(of: elsewhere + "head"))
-        var answer: Result<Revision, MetadataError>?
-        writer.commit(put("a", "5")) { answer = $0 }
-        #expect(writer.wait(until: { answer != nil }))
-        guard case .failure(.failed(let error)) = answer else {
-            Issue.record("\(String(describing: answer))")
+        var response: Result<Revision, MetadataError>?
+        writer.commit(put("a", "5")) { response = $0 }
+        #expect(writer.wait(until: { response != nil }))
+        guard case .failure(.failed(let error)) = response else {
+            Issue.record("\(String(describing: response))")
             return
         }
         #expect(error.message.contains(tampering.words))
@@ -320,18 +320,18 @@ import Testing
         // Nobody holds the election key, so no create revision is right.
         let deposed = try WaitingEtcdStore(settings, fence: .held(12_345))
         defer { deposed.close() }
-        var answer: Result<Revision, MetadataError>?
-        deposed.commit(put("a", "1")) { answer = $0 }
+        var response: Result<Revision, MetadataError>?
+        deposed.commit(put("a", "1")) { response = $0 }
         deposed.flush()
-        guard case .failure(.failed(let error)) = answer else {
-            Issue.record("\(String(describing: answer))")
+        guard case .failure(.failed(let error)) = response else {
+            Issue.record("\(String(describing: response))")
             return
         }
         #expect(error.code == .fenced)
         #expect(deposed.inner.fence == .closed)
         let large = MetadataTransaction(changes: (0..<300).map { .put("k\($0)", "") })
         deposed.inner.fence = .held(12_345)
-        deposed.commit(large) { answer = $0 }
+        deposed.commit(large) { response = $0 }
         deposed.flush()
         let reader = try WaitingEtcdStore(settings)
         defer { reader.close() }
@@ -343,17 +343,17 @@ import Testing
     func whatEtcdCannotTakeIsRefused() throws {
         let store = try WaitingEtcdStore(settings([EtcdServer.shared.endpoint]))
         defer { store.close() }
-        var answers: [Result<Revision, MetadataError>] = []
+        var responses: [Result<Revision, MetadataError>] = []
         for count in [2 << 20, 1_000_000] {
-            store.commit(put("a", String(repeating: "v", count: count))) { answers.append($0) }
+            store.commit(put("a", String(repeating: "v", count: count))) { responses.append($0) }
         }
         store.flush()
-        guard case .failure(.failed(let error)) = answers[0] else {
-            Issue.record("\(answers)")
+        guard case .failure(.failed(let error)) = responses[0] else {
+            Issue.record("\(responses)")
             return
         }
         #expect(error.code == .tooLarge)
         #expect(error.message.contains("1.5 MiB"))
-        #expect(answers[1] == .success(Revision(1)))
+        #expect(responses[1] == .success(Revision(1)))
     }
 }

@@ -35,7 +35,7 @@ final class FaultyProxy: Sendable {
     var connections: Int { state.withLock { $0.connections } }
 
     /// The next `count` requests whose path holds `marker` reach etcd, and their answers go nowhere.
-    func loseAnswers(_ count: Int, to marker: String) {
+    func loseResponses(_ count: Int, to marker: String) {
         state.withLock { state in
             state.answersToLose = count
             state.marker = marker

@@ -82,12 +82,12 @@ import Testing
     @Test func everyFlippedBitIsDamageAndNamed() {
         for (name, whole) in [(Self.names.log, Self.log), (Self.names.snapshot, Self.snapshot)] {
             let directory = TemporaryDirectory()
-            for place in whole.indices {
+            for index in whole.indices {
                 for bit in 0..<8 {
                     var rotten = whole
-                    rotten[place] ^= 1 << UInt8(bit)
+                    rotten[index] ^= 1 << UInt8(bit)
                     directory.write(name, rotten)
-                    let error = #expect(throws: DatabaseError.self, "bit \(bit) of byte \(place)") {
+                    let error = #expect(throws: DatabaseError.self, "bit \(bit) of byte \(index)") {
                         try read(directory)
                     }
                     #expect(error?.fault == .damaged && error?.message.contains(name) == true)

@@ -20,20 +20,20 @@ final class MemoryMetadataStore: MetadataStore {
         _ transaction: MetadataTransaction, _ completion: @escaping Completion<Revision>
     ) {
         if let objection = state.objection(to: transaction) {
-            return answer(completion, .failure(objection))
+            return respond(completion, .failure(objection))
         }
         if !transaction.changes.isEmpty { mutate(.changes(transaction.changes)) }
-        answer(completion, .success(state.revision))
+        respond(completion, .success(state.revision))
     }
 
     func get(_ key: Bytes, _ completion: @escaping Completion<MetadataRecord?>) {
-        answer(completion, .success(state.get(key)))
+        respond(completion, .success(state.get(key)))
     }
 
     func range(prefix: Bytes, _ completion: @escaping Completion<MetadataSnapshot>) {
         let snapshot = MetadataSnapshot(
             revision: state.revision, records: state.range(prefix: prefix))
-        answer(completion, .success(snapshot))
+        respond(completion, .success(snapshot))
     }
 
     func watch(
@@ -55,7 +55,7 @@ final class MemoryMetadataStore: MetadataStore {
         self.now = max(self.now, now)
         let id = LeaseID(state.leaseHighest.rawValue + 1)
         mutate(.leaseGranted(id, ttl: ttl))
-        answer(completion, .success(id))
+        respond(completion, .success(id))
     }
 
     func keepAlive(
@@ -63,15 +63,15 @@ final class MemoryMetadataStore: MetadataStore {
     ) {
         self.now = max(self.now, now)
         let isKnown = state.keepAlive(lease, now: self.now)
-        answer(completion, isKnown ? .success(()) : .failure(.leaseNotFound(lease)))
+        respond(completion, isKnown ? .success(()) : .failure(.leaseNotFound(lease)))
     }
 
     func revoke(_ lease: LeaseID, _ completion: @escaping Completion<Void>) {
         guard state.hasLease(lease) else {
-            return answer(completion, .failure(.leaseNotFound(lease)))
+            return respond(completion, .failure(.leaseNotFound(lease)))
         }
         mutate(.leaseEnded(lease))
-        answer(completion, .success(()))
+        respond(completion, .success(()))
     }
 
     func tick(now: Instant) {
@@ -98,13 +98,13 @@ final class MemoryMetadataStore: MetadataStore {
         for (id, own) in watches.parts(of: event) { deliver(own, to: id) }
     }
 
-    private func answer<Value>(
+    private func respond<Value>(
         _ completion: @escaping Completion<Value>, _ result: Result<Value, MetadataError>
     ) {
         waiting.append { completion(result) }
     }
 
     private func deliver(_ event: MetadataEvent, to id: WatchID) {
-        waiting.append { [watches] in watches.tell(event, to: id) }
+        waiting.append { [watches] in watches.send(event, to: id) }
     }
 }

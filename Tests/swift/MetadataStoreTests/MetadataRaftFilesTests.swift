@@ -131,10 +131,10 @@ import Testing
 
     @Test func everyFlippedByteOfASnapshotIsFound() throws {
         let bytes = MetadataRaftFiles.encode(image(2))
-        for place in bytes.indices {
+        for index in bytes.indices {
             var damaged = bytes
-            damaged[place] ^= 0x10
-            #expect(throws: DatabaseError.self, "byte \(place)") {
+            damaged[index] ^= 0x10
+            #expect(throws: DatabaseError.self, "byte \(index)") {
                 try MetadataRaftFiles.decode(damaged, now: .origin)
             }
         }

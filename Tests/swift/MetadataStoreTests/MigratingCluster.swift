@@ -145,7 +145,7 @@ final class MigratingCluster {
                 }
             }
         case .reportCheck(let result):
-            step("report", then: .begin(isActing: true, leadership: 1)) { try result.get() }
+            step("report", then: .begin(isActive: true, leadership: 1)) { try result.get() }
         case .freeze: step("freeze") { nil }
         case .read(let leases):
             step(leases.isEmpty ? "read" : "revoke") { [self] in

@@ -36,7 +36,7 @@ private func state(revision: Int) -> RevisionedState {
         var events: [MetadataMigration.Event] = [.check(peers: [member(2)], backupProblem: nil)]
         events += both.map { .checked($0, .success($0.name)) }
         events += [
-            .begin(isActing: true, leadership: 4), .read(state(revision: 3), wallClock: 90_000),
+            .begin(isActive: true, leadership: 4), .read(state(revision: 3), wallClock: 90_000),
         ]
         events += target == .etcd ? [.copiedToEtcd] : [.digested("d")]
         if target == .embedded { events += both.map { .prepared($0, .success((4, "d"))) } }
@@ -100,7 +100,7 @@ private func state(revision: Int) -> RevisionedState {
         var migration = migration(to: .etcd, after: 3)
         #expect(migration.step(.leadershipChanged(9), now: .origin).isEmpty)
         #expect(
-            abortCode(migration.step(.begin(isActing: false, leadership: nil), now: .origin))
+            abortCode(migration.step(.begin(isActive: false, leadership: nil), now: .origin))
                 == .notLeader)
     }
 

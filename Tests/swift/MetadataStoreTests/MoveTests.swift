@@ -284,10 +284,10 @@ import Testing
         let store = try WaitingEtcdStore(settings(prefix))
         defer { store.close() }
         #expect(store.inner.state.range(prefix: []) == moved.range(prefix: []))
-        var answers: [Result<Revision, MetadataError>] = []
-        store.commit(MetadataTransaction(changes: [.put("k", "v")])) { answers.append($0) }
+        var responses: [Result<Revision, MetadataError>] = []
+        store.commit(MetadataTransaction(changes: [.put("k", "v")])) { responses.append($0) }
         store.flush()
-        #expect(answers == [.success(Revision(206))])
+        #expect(responses == [.success(Revision(206))])
         var events: [MetadataEvent] = []
         _ = try store.watch(prefix: [], from: Revision(205)) {
             if case .success(let event) = $0 { events.append(event) }
@@ -322,11 +322,11 @@ import Testing
         #expect(try transfer.look() == .metadata(revision: Revision(5)))
         for _ in 0..<2 { try transfer.closeOrClosed(with: records, move: mark) }
         #expect(try transfer.look() == .moved(mark))
-        var answers: [Result<Revision, MetadataError>] = []
-        store.commit(MetadataTransaction(changes: [.put("k", "v")])) { answers.append($0) }
+        var responses: [Result<Revision, MetadataError>] = []
+        store.commit(MetadataTransaction(changes: [.put("k", "v")])) { responses.append($0) }
         store.flush()
-        guard case .failure = answers.first else {
-            Issue.record("a store that was left took \(answers)")
+        guard case .failure = responses.first else {
+            Issue.record("a store that was left took \(responses)")
             return
         }
         // The same cluster may come back.

@@ -9,7 +9,7 @@ import Testing
 
 /// Clients of all controllers at once, and what they were answered.
 private final class QuorumOracle {
-    enum Answer {
+    enum Outcome {
         case waiting
         case done(Revision)
         case refused, unknown
@@ -17,7 +17,7 @@ private final class QuorumOracle {
 
     let world: QuorumWorld
     let seed: UInt64
-    private var answers: [Answer] = []
+    private var responses: [Outcome] = []
     /// The image that was first seen at each log index.
     private var digests: [UInt64: Bytes] = [:]
     private var leaders: [UInt64: ReplicaID] = [:]
@@ -30,7 +30,7 @@ private final class QuorumOracle {
     }
 
     var doneCount: Int {
-        answers.count { if case .done = $0 { true } else { false } }
+        responses.count { if case .done = $0 { true } else { false } }
     }
 
     private func check() {
@@ -62,8 +62,8 @@ private final class QuorumOracle {
     /// One transaction that leaves its own key behind and bumps a counter, at whichever controller.
     func write(at controller: SimulatedController, guess: Bool) {
         guard let store = controller.store else { return }
-        let operation = answers.count
-        answers.append(.waiting)
+        let operation = responses.count
+        responses.append(.waiting)
         var transaction = MetadataTransaction(changes: [
             .put(key: key(operation), value: [], lease: .none),
             .put("counter", "\(operation)"),
@@ -74,11 +74,11 @@ private final class QuorumOracle {
         }
         store.commit(transaction) { [unowned self] result in
             switch result {
-            case .success(let revision): answers[operation] = .done(revision)
-            case .failure(.conditionFailed): answers[operation] = .refused
+            case .success(let revision): responses[operation] = .done(revision)
+            case .failure(.conditionFailed): responses[operation] = .refused
             case .failure(.failed(let error)) where error.code == .unavailable:
-                answers[operation] = .refused
-            case .failure: answers[operation] = .unknown
+                responses[operation] = .refused
+            case .failure: responses[operation] = .unknown
             }
         }
     }
@@ -86,7 +86,9 @@ private final class QuorumOracle {
     /// A read that is answered shows everything that was answered as done before it was asked.
     func read(at controller: SimulatedController) {
         guard let store = controller.store else { return }
-        let before = answers.indices.filter { if case .done = answers[$0] { true } else { false } }
+        let before = responses.indices.filter {
+            if case .done = responses[$0] { true } else { false }
+        }
         store.range(prefix: Bytes("op/".utf8)) { [unowned self] result in
             guard case .success(let snapshot) = result else { return }
             readsAnswered += 1
@@ -103,9 +105,9 @@ private final class QuorumOracle {
         let leader = try #require(world.leader)
         let state = try #require(leader.store).state
         var revisions: Set<Revision> = []
-        for operation in answers.indices {
+        for operation in responses.indices {
             let record = state.get(key(operation))
-            switch answers[operation] {
+            switch responses[operation] {
             case .done(let revision):
                 #expect(record?.createRevision == revision, "operation \(operation), seed \(seed)")
                 #expect(revisions.insert(revision).inserted, "revision twice, seed \(seed)")
@@ -227,7 +229,7 @@ private final class QuorumOracle {
         #expect(world.leader?.replica?.core.membership.voters.count == 3, "seed \(seed)")
     }
 
-    @Test func aMinorityAnswersNothing() throws {
+    @Test func aMinorityResponsesNothing() throws {
         let world = QuorumWorld(members: 3, seed: 1)
         #expect(world.wait { world.leader != nil })
         let old = try #require(world.leader)
@@ -266,29 +268,29 @@ private final class QuorumOracle {
         world.pass(.seconds(1))
         let old = try #require(world.leader)
         old.isFull = true
-        var answers: [String: Result<Revision, MetadataError>] = [:]
+        var responses: [String: Result<Revision, MetadataError>] = [:]
         func put(_ key: String) {
             world.leader?.store?.commit(MetadataTransaction(changes: [.put(key, "1")])) {
-                answers[key] = $0
+                responses[key] = $0
             }
         }
         put("a")
         world.pass(.seconds(5))
         #expect(old.replica?.stands(at: world.now) == true)
         if members == 1 {
-            #expect(world.leader?.id == old.id && answers.isEmpty)
+            #expect(world.leader?.id == old.id && responses.isEmpty)
         } else {
             #expect(world.leader.map { $0.id != old.id } == true, "one of the others leads")
-            #expect(answers["a"] != nil)
+            #expect(responses["a"] != nil)
             put("b")
             world.pass(.seconds(1))
-            #expect((try? answers["b"]?.get()) != nil)
+            #expect((try? responses["b"]?.get()) != nil)
         }
         old.isFull = false
         world.pass(.seconds(2))
         put("c")
         world.pass(.seconds(1))
-        #expect((try? answers["c"]?.get()) != nil)
+        #expect((try? responses["c"]?.get()) != nil)
         #expect(old.replica?.stands(at: world.now) == false)
         #expect(old.store?.state.get(Bytes("c".utf8)) != nil, "it has caught up")
     }

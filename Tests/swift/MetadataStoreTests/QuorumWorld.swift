@@ -256,10 +256,10 @@ final class QuorumWorld {
     @discardableResult
     private func runDue() -> Bool {
         var ran = false
-        while let place = events.indices.filter({ events[$0].at <= now }).min(by: {
+        while let index = events.indices.filter({ events[$0].at <= now }).min(by: {
             (events[$0].at, events[$0].order) < (events[$1].at, events[$1].order)
         }) {
-            let event = events.remove(at: place)
+            let event = events.remove(at: index)
             event.body()
             for controller in controllers { controller.store?.flush() }
             check()

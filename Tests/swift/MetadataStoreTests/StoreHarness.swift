@@ -108,7 +108,7 @@ final class StoreHarness {
 
     @discardableResult
     func commit(_ transaction: MetadataTransaction) -> Result<Revision, MetadataError> {
-        answer { store.commit(transaction, $0) }
+        response { store.commit(transaction, $0) }
     }
 
     @discardableResult
@@ -124,7 +124,7 @@ final class StoreHarness {
     }
 
     func get(_ key: String) -> MetadataRecord? {
-        try? answer { store.get(Bytes(key.utf8), $0) }.get()
+        try? response { store.get(Bytes(key.utf8), $0) }.get()
     }
 
     func value(_ key: String) -> String? {
@@ -132,15 +132,15 @@ final class StoreHarness {
     }
 
     func range(_ prefix: String) -> MetadataSnapshot? {
-        try? answer { store.range(prefix: Bytes(prefix.utf8), $0) }.get()
+        try? response { store.range(prefix: Bytes(prefix.utf8), $0) }.get()
     }
 
     func grant(_ ttl: Nanoseconds) -> LeaseID {
-        (try? answer { store.grantLease(ttl: ttl, now: now, $0) }.get()) ?? .none
+        (try? response { store.grantLease(ttl: ttl, now: now, $0) }.get()) ?? .none
     }
 
     func keepAlive(_ lease: LeaseID) -> Result<Void, MetadataError> {
-        answer { store.keepAlive(lease, now: now, $0) }
+        response { store.keepAlive(lease, now: now, $0) }
     }
 
     /// Lets at least `time` pass, and more where the clock is not ours, until `condition` holds.
@@ -166,7 +166,7 @@ final class StoreHarness {
         store.flush()
     }
 
-    func answer<Value>(
+    func response<Value>(
         _ submit: (@escaping (Result<Value, MetadataError>) -> Void) -> Void
     ) -> Result<Value, MetadataError> {
         var result: Result<Value, MetadataError>?

@@ -6,37 +6,41 @@ import Testing
 @Suite struct AntiEntropyChoiceTests {
     private let settled = QuorumPlacement(
         epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2), ReplicaID(3)],
-        substitutes: [ReplicaID(5)])
+        hintReplicas: [ReplicaID(5)])
 
     /// Those of `up` that take the role.
-    private func antiEntropy(_ placement: QuorumPlacement, _ level: FormatVersion, up: [UInt32])
+    private func antiEntropy(
+        _ placement: QuorumPlacement, _ formatVersion: FormatVersion, up: [UInt32]
+    )
         -> [UInt32]
     {
         let replicas = up.map { ReplicaID($0) }
         return up.filter { number in
-            placement.runsAntiEntropy(ReplicaID(number), at: level) { replicas.contains($0) }
+            placement.runsAntiEntropy(ReplicaID(number), at: formatVersion) {
+                replicas.contains($0)
+            }
         }
     }
 
     @Test(arguments: [FormatVersion.fifth, .sixth]) func theFirstOwnerThatIsUpIsTheKeeper(
-        level: FormatVersion
+        formatVersion: FormatVersion
     ) {
-        #expect(antiEntropy(settled, level, up: [1, 2, 3, 4, 5]) == [1])
-        #expect(antiEntropy(settled, level, up: [2, 3, 5]) == [2])
-        #expect(antiEntropy(settled, level, up: [4, 5]).isEmpty)
+        #expect(antiEntropy(settled, formatVersion, up: [1, 2, 3, 4, 5]) == [1])
+        #expect(antiEntropy(settled, formatVersion, up: [2, 3, 5]) == [2])
+        #expect(antiEntropy(settled, formatVersion, up: [4, 5]).isEmpty)
     }
 
     @Test(arguments: [FormatVersion.fifth, .sixth])
-    func exactlyOneOfTwoKeepersYields(level: FormatVersion) {
+    func exactlyOneOfTwoKeepersYields(formatVersion: FormatVersion) {
         let filling = settled.filling(ReplicaID(4), for: ReplicaID(1))
         for one in filling.owners {
             for other in filling.owners where other != one {
                 #expect(
-                    filling.worker(one, yieldsTo: other, at: level)
-                        != filling.worker(other, yieldsTo: one, at: level))
+                    filling.worker(one, yieldsTo: other, at: formatVersion)
+                        != filling.worker(other, yieldsTo: one, at: formatVersion))
             }
         }
-        #expect(filling.worker(ReplicaID(3), yieldsTo: ReplicaID(2), at: level))
+        #expect(filling.worker(ReplicaID(3), yieldsTo: ReplicaID(2), at: formatVersion))
     }
 
     @Test func onlyANewOwnerThatIsBeingFilledTakesOverEarly() {

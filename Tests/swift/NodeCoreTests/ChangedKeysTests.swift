@@ -43,13 +43,13 @@ import ValueCore
 
     /// One entry for each list, with its place for the time of its sequencer.
     private func entries(_ steps: [[Bytes]]) -> [LogEntry] {
-        steps.enumerated().map { place, steps in
+        steps.enumerated().map { index, steps in
             var writer = ByteWriter()
-            writer.write(Sequencer(time: UInt64(place + 1), counter: 0, node: NodeID(1)))
+            writer.write(Sequencer(time: UInt64(index + 1), counter: 0, node: NodeID(1)))
             writer.write(UInt32(steps.count))
             for step in steps { writer.writeRaw(step) }
             return LogEntry(
-                term: Term(1), index: LogIndex(UInt64(place + 1)), kind: .command,
+                term: Term(1), index: LogIndex(UInt64(index + 1)), kind: .command,
                 payload: writer.take())
         }
     }

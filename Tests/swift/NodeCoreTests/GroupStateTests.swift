@@ -147,7 +147,7 @@ import Testing
 
     @Test func whatWasMarkedCanBeTakenBack() {
         var touched = TouchedKeys()
-        func note(_ key: Bytes, _ effect: TouchedKeys.Effect) {
+        func record(_ key: Bytes, _ effect: TouchedKeys.Effect) {
             // Two hashes for all keys.
             key.withUnsafeBytes { touched.record($0, hash: UInt64(key[0] % 2), effect) }
         }
@@ -156,19 +156,19 @@ import Testing
                 [first, 7].withUnsafeBytes { touched.effect(on: $0, hash: UInt64(first % 2)) }
             }
         }
-        for first in 0..<4 as Range<UInt8> { note([first, 7], .put(at: Int(first))) }
+        for first in 0..<4 as Range<UInt8> { record([first, 7], .put(at: Int(first))) }
         let before = effects()
         for _ in 0..<2 {
             touched.mark()
-            note([1, 7], .deleted)
-            note([1, 7], .put(at: 9))
-            for first in 4..<8 as Range<UInt8> { note([first, 7], .deleted) }
+            record([1, 7], .deleted)
+            record([1, 7], .put(at: 9))
+            for first in 4..<8 as Range<UInt8> { record([first, 7], .deleted) }
             #expect(effects()[1] == .put(at: 9) && effects()[7] == .deleted)
             touched.takeBack()
             #expect(effects() == before)
         }
         touched.mark()
-        note([5, 7], .put(at: 5))
+        record([5, 7], .put(at: 5))
         touched.keep()
         #expect(effects()[5] == .put(at: 5))
     }
@@ -178,7 +178,7 @@ import Testing
         var touched = TouchedKeys()
         func key(_ number: Int) -> Bytes { Bytes("key \(number)".utf8) }
         func hash(_ number: Int) -> UInt64 { UInt64(number % 50) }
-        func note(_ numbers: Range<Int>, _ effect: TouchedKeys.Effect) {
+        func record(_ numbers: Range<Int>, _ effect: TouchedKeys.Effect) {
             for number in numbers {
                 key(number).withUnsafeBytes { touched.record($0, hash: hash(number), effect) }
             }
@@ -189,9 +189,9 @@ import Testing
             }
         }
         for _ in 0..<2 {
-            note(0..<100, .put(at: 1))
+            record(0..<100, .put(at: 1))
             touched.mark()
-            note(50..<500, .deleted)
+            record(50..<500, .deleted)
             #expect(areAll(0..<50, .put(at: 1)) && areAll(50..<500, .deleted))
             touched.takeBack()
             #expect(areAll(0..<100, .put(at: 1)) && areAll(100..<500, nil))
@@ -203,16 +203,16 @@ import Testing
     /// A shard that left and came back in one batch: what it wrote before it left is not there any more.
     @Test func aDeletedRangeForgetsWhatWasWrittenBefore() {
         var touched = TouchedKeys()
-        func note(_ key: Bytes) {
+        func record(_ key: Bytes) {
             key.withUnsafeBytes { touched.record($0, hash: stableHash($0), .put(at: 1)) }
         }
         func isWritten(_ key: Bytes) -> Bool {
             key.withUnsafeBytes { touched.effect(on: $0, hash: stableHash($0)) } == .put(at: 1)
         }
-        for key: Bytes in [[1], [2], [3]] { note(key) }
-        touched.noteDeletion(of: KeyRange(start: [2], end: [3]))
+        for key: Bytes in [[1], [2], [3]] { record(key) }
+        touched.recordDeletion(of: KeyRange(start: [2], end: [3]))
         #expect(isWritten([1]) && !isWritten([2]) && isWritten([3]))
-        note([2])
+        record([2])
         #expect(isWritten([2]))
     }
 }

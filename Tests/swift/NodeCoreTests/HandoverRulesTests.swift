@@ -114,8 +114,8 @@ import Testing
             }
             #expect(isTaken)
         }
-        let found = queue.unlogged.indices.map { place in
-            let payload = queue.takePayload(of: place, base: floor)
+        let found = queue.unlogged.indices.map { index in
+            let payload = queue.takePayload(of: index, base: floor)
             return LogEntry(term: Term(1), index: LogIndex(1), kind: .command, payload: payload)
                 .handoverCommand
         }

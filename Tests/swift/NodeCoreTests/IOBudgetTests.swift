@@ -7,41 +7,41 @@ private let mebibyte: UInt64 = 1 << 20
 
 @Suite struct IORateControllerTests {
     @Test func thePaceFallsToTheFloorAndRisesAgain() {
-        var pace = IORateController()
+        var rateLimiter = IORateController()
         func adjust(_ strains: UInt32...) {
-            for strain in strains { pace.observe(strain: strain) }
-            pace.adjust(used: pace.rate)
+            for strain in strains { rateLimiter.observe(strain: strain) }
+            rateLimiter.adjust(used: rateLimiter.rate)
         }
-        pace.observe(strain: 50)
-        #expect(pace.rate == IORateController.cautious)
+        rateLimiter.observe(strain: 50)
+        #expect(rateLimiter.rate == IORateController.cautious)
         for _ in 0..<10 { adjust(50) }
-        for _ in 0..<10 where pace.rate > IORateController.floor {
-            let last = pace.rate
+        for _ in 0..<10 where rateLimiter.rate > IORateController.floor {
+            let last = rateLimiter.rate
             adjust(300)
-            #expect(pace.rate < last)
+            #expect(rateLimiter.rate < last)
         }
-        #expect(pace.rate == IORateController.floor)
+        #expect(rateLimiter.rate == IORateController.floor)
         // Just below the bound it stays; below that it rises a little at a time.
         adjust(90)
-        #expect(pace.rate == IORateController.floor)
+        #expect(rateLimiter.rate == IORateController.floor)
         adjust(70)
-        #expect(pace.rate == IORateController.floor / 8 * 9)
+        #expect(rateLimiter.rate == IORateController.floor / 8 * 9)
         adjust(0)
-        #expect(pace.rate == 18 * mebibyte)
+        #expect(rateLimiter.rate == 18 * mebibyte)
         // One bad moment between two changes counts.
         adjust(200, 10)
-        #expect(pace.rate < 11 * mebibyte)
+        #expect(rateLimiter.rate < 11 * mebibyte)
     }
 
     /// The rates of two minutes in which the work uses all that it may. Strain follows the rate a second late.
     private func rates(strain: (_ rate: UInt64, _ step: Int) -> UInt32) -> [UInt64] {
-        var pace = IORateController()
-        pace.observe(strain: 1)
-        var rates = [pace.rate, pace.rate]
+        var rateLimiter = IORateController()
+        rateLimiter.observe(strain: 1)
+        var rates = [rateLimiter.rate, rateLimiter.rate]
         for step in 0..<240 {
-            pace.observe(strain: strain(rates.suffix(2).max() ?? 0, step))
-            pace.adjust(used: pace.rate)
-            rates.append(pace.rate)
+            rateLimiter.observe(strain: strain(rates.suffix(2).max() ?? 0, step))
+            rateLimiter.adjust(used: rateLimiter.rate)
+            rates.append(rateLimiter.rate)
         }
         return Array(rates.dropFirst(10))
     }
@@ -59,26 +59,26 @@ private let mebibyte: UInt64 = 1 << 20
     }
 
     @Test func strainWithoutBackgroundWorkLeavesTheNextCopyAModerateRate() {
-        var pace = IORateController()
+        var rateLimiter = IORateController()
         for _ in 0..<10 {
-            pace.observe(strain: 300)
-            pace.adjust(used: 0)
+            rateLimiter.observe(strain: 300)
+            rateLimiter.adjust(used: 0)
         }
-        #expect(pace.rate == IORateController.moderate)
-        pace.observe(strain: 300)
-        pace.adjust(used: pace.rate)
-        #expect(pace.rate < IORateController.moderate)
+        #expect(rateLimiter.rate == IORateController.moderate)
+        rateLimiter.observe(strain: 300)
+        rateLimiter.adjust(used: rateLimiter.rate)
+        #expect(rateLimiter.rate < IORateController.moderate)
     }
 
     @Test func anUnusedRateDoesNotGrowBesideClients() {
-        var pace = IORateController()
+        var rateLimiter = IORateController()
         for _ in 0..<100 {
-            pace.observe(strain: 10)
-            pace.adjust(used: 0)
+            rateLimiter.observe(strain: 10)
+            rateLimiter.adjust(used: 0)
         }
-        #expect(pace.rate == IORateController.cautious)
-        pace.adjust(used: 0)
-        #expect(pace.rate == IOBudget.unlimited)
+        #expect(rateLimiter.rate == IORateController.cautious)
+        rateLimiter.adjust(used: 0)
+        #expect(rateLimiter.rate == IOBudget.unlimited)
     }
 }
 

@@ -127,9 +127,9 @@ private struct MeteredNode {
         var node = MeteredNode(shards, seed: 3)
         var report = LoadReport(groups: [], shards: [])
         for _ in 0..<30 {
-            for (place, _) in shards.enumerated() {
+            for (index, _) in shards.enumerated() {
                 // Shard n is asked n times a second.
-                for _ in 0...place { node.count(place, Self.key(node.generator.below(1_000))) }
+                for _ in 0...index { node.count(index, Self.key(node.generator.below(1_000))) }
             }
             node.now = node.now + .seconds(1)
             report = node.report()
@@ -284,9 +284,9 @@ private struct MeteredNode {
     @Test func ofManyShardsThoseThatTakeUpMostAreTold() {
         let shards = (1...3_000).map { Self.shard(UInt32($0)) }
         var node = MeteredNode(shards, seed: 6)
-        for place in shards.indices {
+        for index in shards.indices {
             // The last hundred are asked a hundred times as often.
-            for _ in 0..<(place < 2_900 ? 1 : 100) { node.count(place, Self.key(1)) }
+            for _ in 0..<(index < 2_900 ? 1 : 100) { node.count(index, Self.key(1)) }
         }
         node.now = node.now + .seconds(10)
         let heat = node.report().heat

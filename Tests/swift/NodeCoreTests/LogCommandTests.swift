@@ -94,29 +94,29 @@ import ValueCore
 
     /// What the doors let through at a level can be logged there: shard bounds at their edge.
     @Test(arguments: FormatVersion.allCases)
-    func whatAGroupTakesFitsItsLog(level: FormatVersion) throws {
+    func whatAGroupTakesFitsItsLog(formatVersion: FormatVersion) throws {
         let most = min(
-            2 * Limits.keyBytesMax, Limits.shardCommandBytesMax(at: level) - 256)
+            2 * Limits.keyBytesMax, Limits.shardCommandBytesMax(at: formatVersion) - 256)
         let low = Bytes(repeating: 1, count: most / 2)
         let shard = owned(low, Bytes(repeating: 2, count: most / 2))
-        #expect(shard.shard.range.objection(at: level) == nil)
+        #expect(shard.shard.range.objection(at: formatVersion) == nil)
         let commands: [LogCommand] = [
             .createShard(shard),
             .shard(.activate(shard.shard, .range, from: GroupID(2), floor: .zero)),
             .shard(.split(ShardID(7), Epoch(3), at: low, into: ShardID(8))),
         ]
         for command in commands {
-            #expect(throws: Never.self) { try command.encoded(for: GroupID(1), at: level) }
+            #expect(throws: Never.self) { try command.encoded(for: GroupID(1), at: formatVersion) }
         }
     }
 
     /// Replicas of older programs would refuse it, and differ from those that carry it out.
     @Test func aRestoreIsLoggedOnceAllProgramsKnowIt() throws {
-        let records = ArchivedRecords(cluster: 1, table: TableID(3), moment: .zero)
+        let records = ArchivedRecords(cluster: 1, table: TableID(3), recoveryPoint: .zero)
         let command = LogCommand.shard(.restore(owned([1], [2]).shard, .range, from: records))
-        for level in FormatVersion.allCases where level < .fourth {
+        for formatVersion in FormatVersion.allCases where formatVersion < .fourth {
             let error = #expect(throws: DatabaseError.self) {
-                try command.encoded(for: GroupID(1), at: level)
+                try command.encoded(for: GroupID(1), at: formatVersion)
             }
             #expect(error?.code == .refused)
         }

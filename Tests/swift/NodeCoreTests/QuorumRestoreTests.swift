@@ -37,7 +37,7 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
         context: [Sequencer] = []
     ) -> QuorumRecord? {
         QuorumReplica(id: ReplicaID(owner), epoch: Epoch(1), isFirst: true)
-            .answer(.put(value, context: context), epoch: Epoch(1), held: held, wallClock: time)
+            .response(.put(value, context: context), epoch: Epoch(1), held: held, wallClock: time)
             .record
     }
 
@@ -70,18 +70,18 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
 
 @Suite struct QuorumRestoreTests {
     private static let owners = [ReplicaID(1), ReplicaID(2), ReplicaID(3)]
-    private let settled = QuorumPlacement(epoch: Epoch(2), owners: owners, substitutes: [])
+    private let settled = QuorumPlacement(epoch: Epoch(2), owners: owners, hintReplicas: [])
     private let entries = [RecordPage.Entry(key: [1], record: QuorumRecord(at(1), value: [7]))]
 
     private func store(
         _ refill: inout QuorumRestore, on replicas: [UInt32], _ placement: QuorumPlacement,
-        _ terms: QuorumPolicy = QuorumPolicy(), awaited: [ReplicaID] = []
+        _ policy: QuorumPolicy = QuorumPolicy(), awaited: [ReplicaID] = []
     ) {
         _ = refill.due(in: placement, now: .origin)
         for replica in replicas {
             refill.stored(from: [], by: ReplicaID(replica), in: placement.epoch)
         }
-        refill.advance(in: placement, terms, awaited: awaited)
+        refill.advance(in: placement, policy, awaited: awaited)
     }
 
     private func begun() -> QuorumRestore {

@@ -18,8 +18,9 @@ struct ReplicaGuardTests {
 
     @Test func aConversionMayBePendingUntilTheShardHasRecords() {
         var pending = PendingConversions()
-        func mayInclude(_ isConverted: Bool?, _ level: FormatVersion = .sixth) -> Bool {
-            pending.mayInclude(ShardID(1), range: .all, isConvertedHash: isConverted, level: level)
+        func mayInclude(_ isConverted: Bool?, _ formatVersion: FormatVersion = .sixth) -> Bool {
+            pending.mayInclude(
+                ShardID(1), range: .all, isConvertedHash: isConverted, formatVersion: formatVersion)
         }
         #expect(mayInclude(true) && mayInclude(nil) && mayInclude(false, .fifth))
         #expect(!mayInclude(false))

@@ -67,10 +67,10 @@ private struct QueueModel {
 
     mutating func propose() {
         let first = LogPosition(index: lastIndex.next(), term: term)
-        for place in queue.unlogged.indices {
+        for index in queue.unlogged.indices {
             lastIndex = lastIndex.next()
             let base = Sequencer(time: lastIndex.rawValue, counter: 0, node: NodeID(1))
-            let payload = queue.takePayload(of: place, base: base)
+            let payload = queue.takePayload(of: index, base: base)
             log.append((LogPosition(index: lastIndex, term: term), payload))
         }
         queue.didLog(from: first, at: .origin)
@@ -88,16 +88,16 @@ private struct QueueModel {
             var commands = try CommandBatch(payload)
             #expect(Int(commands.count) == batch.count)
             #expect(commands.base.time == entry.position.index.rawValue)
-            for place in 0...batch.count {
-                for read in batch.reads where read.place == place { serve(read) }
-                guard place < batch.count else { break }
+            for index in 0...batch.count {
+                for read in batch.reads where read.index == index { serve(read) }
+                guard index < batch.count else { break }
                 guard case .write(let operation) = try commands.next() else {
                     Issue.record("a write became something else")
                     continue
                 }
                 engine[operation.key.loadUnaligned(as: UInt64.self)] =
                     operation.value.loadUnaligned(as: UInt64.self)
-                end(batch.waiters[place].token, .done)
+                end(batch.waiters[index].token, .done)
             }
         }
     }
@@ -373,7 +373,7 @@ private struct QueueModel {
         }
         #expect(place == .taken)
         let applied = queue.settle(LogPosition(index: LogIndex(1), term: Term(1))).applied
-        #expect(applied?.reads.map(\.place) == [1])
+        #expect(applied?.reads.map(\.index) == [1])
     }
 
     @Test func moreThanTheBoundIsNotTaken() {
@@ -657,77 +657,77 @@ private struct QueueModel {
     }
 
     @Test func anAnswerLeavesOnceAMajorityHasSpoken() {
-        var answers = UnconfirmedAnswers()
-        let early = answers.ask(GroupID(1))
-        #expect(answers.answer(early, isError: false) == .keep)
-        answers.hold([1, 2], for: waiter(early))
-        let (told, response) = answers.confirm(early) ?? (.noOne, [])
+        var responses = UnconfirmedResponses()
+        let early = responses.ask(GroupID(1))
+        #expect(responses.response(early, isError: false) == .keep)
+        responses.hold([1, 2], for: waiter(early))
+        let (told, response) = responses.confirm(early) ?? (.noOne, [])
         #expect(told.confirmation == early && UInt32(truncatingIfNeeded: told.token) == 7)
         #expect(response == [1, 2])
-        let late = answers.ask(GroupID(1))
+        let late = responses.ask(GroupID(1))
         #expect(late != early)
-        #expect(answers.confirm(late) == nil)
-        #expect(answers.answer(late, isError: false) == .send)
-        #expect(answers.count == 0)
+        #expect(responses.confirm(late) == nil)
+        #expect(responses.response(late, isError: false) == .send)
+        #expect(responses.count == 0)
     }
 
     @Test func whatNobodyConfirmsIsRepeated() {
-        var answers = UnconfirmedAnswers()
-        let early = answers.ask(GroupID(1))
-        _ = answers.answer(early, isError: false)
-        answers.hold([1], for: waiter(early))
-        #expect(answers.refuse(early)?.confirmation == early)
-        let late = answers.ask(GroupID(1))
-        #expect(answers.refuse(late) == nil)
-        #expect(answers.answer(late, isError: false) == .refuse)
-        let failed = answers.ask(GroupID(1))
-        #expect(answers.answer(failed, isError: true) == .send)
-        #expect(answers.refuse(failed) == nil)
-        let other = answers.ask(GroupID(2))
-        _ = answers.answer(other, isError: false)
-        answers.hold([1], for: waiter(other))
-        #expect(answers.refuseAll(of: GroupID(1)).isEmpty)
-        #expect(answers.refuseAll(of: GroupID(2)).count == 1)
-        #expect(answers.count == 0)
+        var responses = UnconfirmedResponses()
+        let early = responses.ask(GroupID(1))
+        _ = responses.response(early, isError: false)
+        responses.hold([1], for: waiter(early))
+        #expect(responses.refuse(early)?.confirmation == early)
+        let late = responses.ask(GroupID(1))
+        #expect(responses.refuse(late) == nil)
+        #expect(responses.response(late, isError: false) == .refuse)
+        let failed = responses.ask(GroupID(1))
+        #expect(responses.response(failed, isError: true) == .send)
+        #expect(responses.refuse(failed) == nil)
+        let other = responses.ask(GroupID(2))
+        _ = responses.response(other, isError: false)
+        responses.hold([1], for: waiter(other))
+        #expect(responses.refuseAll(of: GroupID(1)).isEmpty)
+        #expect(responses.refuseAll(of: GroupID(2)).count == 1)
+        #expect(responses.count == 0)
     }
 
     @Test func aLeasedReadWaitsForEarlierOnesOfItsKey() {
-        var answers = UnconfirmedAnswers()
-        #expect(answers.ask(GroupID(1), isLeased: true) == 0)
-        let first = answers.ask(GroupID(1))
-        #expect(answers.ask(GroupID(1), key: [2], isLeased: true) == 0)
-        let second = answers.ask(GroupID(1), isLeased: true)
-        _ = answers.confirm(first)
-        let third = answers.ask(GroupID(1), isLeased: true)
+        var responses = UnconfirmedResponses()
+        #expect(responses.ask(GroupID(1), isLeased: true) == 0)
+        let first = responses.ask(GroupID(1))
+        #expect(responses.ask(GroupID(1), key: [2], isLeased: true) == 0)
+        let second = responses.ask(GroupID(1), isLeased: true)
+        _ = responses.confirm(first)
+        let third = responses.ask(GroupID(1), isLeased: true)
         #expect(second != 0 && third != 0)
-        let other = answers.ask(GroupID(1), key: [2])
-        for number in [second, third] { _ = answers.confirm(number) }
-        #expect(other != 0 && answers.ask(GroupID(1), isLeased: true) == 0)
+        let other = responses.ask(GroupID(1), key: [2])
+        for number in [second, third] { _ = responses.confirm(number) }
+        #expect(other != 0 && responses.ask(GroupID(1), isLeased: true) == 0)
     }
 
     @Test func aGroupKnowsOfItsOwnReadsAlone() {
-        var answers = UnconfirmedAnswers()
-        let (first, second) = (answers.ask(GroupID(1)), answers.ask(GroupID(1), key: [2]))
-        #expect(answers.hasRead(of: GroupID(1)) && !answers.hasRead(of: GroupID(2)))
-        _ = answers.confirm(first)
-        _ = answers.confirm(first)
-        #expect(answers.hasRead(of: GroupID(1)))
-        answers.withdraw(waiter(second))
-        #expect(!answers.hasRead(of: GroupID(1)))
+        var responses = UnconfirmedResponses()
+        let (first, second) = (responses.ask(GroupID(1)), responses.ask(GroupID(1), key: [2]))
+        #expect(responses.hasRead(of: GroupID(1)) && !responses.hasRead(of: GroupID(2)))
+        _ = responses.confirm(first)
+        _ = responses.confirm(first)
+        #expect(responses.hasRead(of: GroupID(1)))
+        responses.withdraw(waiter(second))
+        #expect(!responses.hasRead(of: GroupID(1)))
     }
 
     @Test func aReadThatBeginsAgainLeavesNothingBehind() {
-        var answers = UnconfirmedAnswers()
-        let number = answers.ask(GroupID(1))
+        var responses = UnconfirmedResponses()
+        let number = responses.ask(GroupID(1))
         var command = waiter(number)
         command.slot = Waiter.commandSlot
-        #expect(answers.withdraw(command).token == command.token && answers.count == 1)
-        #expect(answers.withdraw(waiter(number)).token == 7)
-        #expect(answers.refuse(number) == nil && answers.count == 0)
+        #expect(responses.withdraw(command).token == command.token && responses.count == 1)
+        #expect(responses.withdraw(waiter(number)).token == 7)
+        #expect(responses.refuse(number) == nil && responses.count == 0)
     }
 }
 
-extension UnconfirmedAnswers {
+extension UnconfirmedResponses {
     /// The read's number; 0 when it need not wait.
     fileprivate mutating func ask(_ group: GroupID, key: Bytes = [1], isLeased: Bool = false)
         -> UInt32

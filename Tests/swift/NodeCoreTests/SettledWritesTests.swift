@@ -48,16 +48,16 @@ import Testing
 
     @Test func whatAnUpdateAnsweredIsToldOrNothing() throws {
         var settled = SettledWrites(isWhole: true)
-        func note(_ serial: UInt32, _ answer: Bytes) {
+        func record(_ serial: UInt32, _ response: Bytes) {
             settled.record(number(serial))
             settled.record(
                 SettledWrites.Outcome(
-                    error: nil, found: true, sequencer: .zero, answer: answer, previous: nil),
+                    error: nil, found: true, sequencer: .zero, response: response, previous: nil),
                 of: number(serial))
         }
-        note(1, [1, 2])
-        note(2, Bytes(repeating: 1, count: 33 << 20))
-        note(3, [3])
+        record(1, [1, 2])
+        record(2, Bytes(repeating: 1, count: 33 << 20))
+        record(3, [3])
         #expect(
             fates(settled, [(1, 0), (2, 0), (3, 0)]) == ["found: true", "unknown", "found: true"])
         let inquiry = WriteInquiry(
@@ -67,7 +67,7 @@ import Testing
             Issue.record("the update is not known")
             return
         }
-        #expect(outcome.answer == [1, 2])
+        #expect(outcome.response == [1, 2])
     }
 
     @Test(arguments: [false, true])

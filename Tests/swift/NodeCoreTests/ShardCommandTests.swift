@@ -56,18 +56,18 @@ import Testing
         let effect = try state.apply(.adopt(middle, .range, next: ShardID(3)), sequencer: low)
         #expect(effect.cleared.isEmpty && effect.garbage == nil && effect.restored?.shard == middle)
         #expect(
-            state.holdings.map(\.shard) == [
+            state.inventories.map(\.shard) == [
                 part(1, [], [3], epoch: 1), middle, part(3, [6], nil, epoch: 1),
             ])
         let frozen = ShardStanding.fenced(to: .none, isWhole: true)
-        #expect(state.holdings.map(\.standing) == [frozen, .owned, frozen])
+        #expect(state.inventories.map(\.standing) == [frozen, .owned, frozen])
         // Repeated, and late.
         _ = try state.apply(.split(ShardID(2), Epoch(4), at: [5], into: ShardID(9)), sequencer: low)
-        let before = state.holdings
+        let before = state.inventories
         #expect(
             try state.apply(.adopt(middle, .range, next: ShardID(3)), sequencer: low)
                 == CommandEffect())
-        #expect(state.holdings == before)
+        #expect(state.inventories == before)
     }
 
     @Test func anAdoptionClearsWhatTheGroupDidNotHold() throws {
@@ -83,7 +83,9 @@ import Testing
             ])
         #expect(effect.finished?.shard == whole)
         #expect(
-            state.holdings == [ShardHolding(shard: whole, partitioning: .range, standing: .owned)])
+            state.inventories == [
+                ShardInventory(shard: whole, partitioning: .range, standing: .owned)
+            ])
         _ = try state.apply(.dropShard(whole), sequencer: low)
         expectRefusal(&state, .adopt(whole, .range, next: .none), .fenced)
     }
@@ -258,7 +260,7 @@ import Testing
         restored.epoch = Epoch(epoch)
         return .restore(
             restored, .range,
-            from: ArchivedRecords(cluster: 7, table: TableID(9), moment: high, keys: keys))
+            from: ArchivedRecords(cluster: 7, table: TableID(9), recoveryPoint: high, keys: keys))
     }
 
     /// Filled like a shard that moves here, but for clients, whom it does not serve before the end.
@@ -274,7 +276,7 @@ import Testing
             state.shards[id]?.phase
                 == .importing(
                     from: .archive(
-                        ArchivedRecords(cluster: 7, table: TableID(9), moment: high)),
+                        ArchivedRecords(cluster: 7, table: TableID(9), recoveryPoint: high)),
                     floor: high, cursor: [5]))
         let error = #expect(throws: DatabaseError.self) { try state.owned(id, Epoch(2)) }
         #expect(error?.code == .unavailable)
@@ -311,7 +313,7 @@ import Testing
         var owner = try group(holding: true)
         var other = shard
         other.id = ShardID(2)
-        let records = ArchivedRecords(cluster: 7, table: TableID(9), moment: high)
+        let records = ArchivedRecords(cluster: 7, table: TableID(9), recoveryPoint: high)
         expectRefusal(&owner, .restore(other, .range, from: records), .refused)
     }
 

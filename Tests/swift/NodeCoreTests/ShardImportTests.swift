@@ -62,7 +62,8 @@ private struct Importer {
 
     mutating func run(_ role: ImportContext.Role = .follower(awaits: nil, term: Term(1))) {
         let context = ImportContext(
-            role: role, cursor: cursor, applied: LogIndex(3), hasRoom: true, sliceBytes: sliceBytes,
+            role: role, cursor: cursor, applied: LogIndex(3), hasSpace: true,
+            sliceBytes: sliceBytes,
             now: now)
         for _ in 0..<200 {
             for action in core.poll(context) { perform(action) }

@@ -93,12 +93,12 @@ struct SnapshotPolicyTests {
     @Test func onlyResponsiveVotersThatAreUpToDateMakeAMajority() {
         let all = (UInt32(1)...5).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
         func renewed(
-            _ place: Int, match: UInt64 = 20, silence: UInt64 = 0, outgoing: [Member] = []
+            _ index: Int, match: UInt64 = 20, silence: UInt64 = 0, outgoing: [Member] = []
         ) -> SnapshotLease {
             var lease = SnapshotLease()
             (lease.leader, lease.floor) = (ReplicaID(1), LogIndex(5))
             lease.renew(
-                [.init(member: all[place], match: LogIndex(match), silence: .seconds(silence))],
+                [.init(member: all[index], match: LogIndex(match), silence: .seconds(silence))],
                 in: Membership(voters: Array(all[..<3]), outgoing: outgoing, learners: [all[4]]),
                 logStart: LogIndex(10), memoryStart: LogIndex(20))
             return lease
@@ -163,16 +163,16 @@ struct SnapshotPolicyTests {
         var (order, lease) = (SnapshotOrder(), SnapshotLease())
         lease.floor = LogIndex(5)
         let applied = LogPosition(index: LogIndex(5), term: Term(1))
-        func answer(_ usable: LogPosition?) -> LogPosition? {
+        func respond(_ usable: LogPosition?) -> LogPosition? {
             order.receive(lease, from: NodeID(1), usable: usable, now: .origin)
         }
-        #expect(answer(nil) == nil)
+        #expect(respond(nil) == nil)
         order.expire(usable: nil, isLeader: false, now: .origin + .seconds(10))
         #expect(order.needsCopy(at: applied, applied: applied))
         order.expire(usable: nil, isLeader: false, now: .origin + .seconds(11))
         #expect(!order.needsCopy(at: applied, applied: applied))
-        #expect(answer(applied) == applied)
-        #expect(answer(nil) == applied, "a late repetition")
+        #expect(respond(applied) == applied)
+        #expect(respond(nil) == applied, "a late repetition")
         #expect(order.current == nil)
     }
 
@@ -200,12 +200,12 @@ struct SnapshotPolicyTests {
 
     @Test func aLargeCopyWaitsLongerBeforeItStartsAgain() {
         var sources = SnapshotSources()
-        let answers = [
+        let responses = [
             sources.leaderCannotContinue(copiedBytes: 0, now: at(1)),
             sources.leaderCannotContinue(copiedBytes: 1 << 40, now: at(100)),
             sources.leaderCannotContinue(copiedBytes: 0, now: at(100)),
         ]
-        #expect(answers == [false, false, true])
+        #expect(responses == [false, false, true])
     }
 
     @Test func aJournalOutlastsTheRebootOfAMemberOnly() {

@@ -26,7 +26,7 @@ import Testing
         var tables = TransactionalTables()
         try writer.bytes.withUnsafeBytes {
             var reader = ByteReader($0)
-            tables.noteTables(of: try Transaction(from: &reader), now: .origin) {
+            tables.recordTables(of: try Transaction(from: &reader), now: .origin) {
                 TableID($0.rawValue)
             }
         }

@@ -91,10 +91,10 @@ import ValueCore
         let over = try update(add, at: 101, in: shard(), present)
         #expect(over.effect == .putNew(NewValue(content: Bytes("5".utf8))))
         #expect(over.previous == .zero && over.sequencer == sequencer(101))
-        let answer = try ByteReader.decode(alive.answer) { (reader) throws(DatabaseError) in
-            try ValueAnswer(from: &reader)
+        let response = try ByteReader.decode(alive.response) { (reader) throws(DatabaseError) in
+            try ValueResponse(from: &reader)
         }
-        #expect(answer.existed && answer.value == Bytes("15".utf8))
+        #expect(response.existed && response.value == Bytes("15".utf8))
     }
 
     @Test func aRemovalLeavesATombstoneWhereAnOlderRecordMayCome() throws {
@@ -200,10 +200,10 @@ import ValueCore
         let far = try Bytes([1]).withUnsafeBytes {
             try demand(.update, encoded(ValueUpdate(.overwrite(offset: 1_000, $0))))
         }
-        #expect(far.written > 1_000 && far.growth == 0 && far.needsRoom && !far.answersValue)
+        #expect(far.written > 1_000 && far.growth == 0 && far.needsSpace && !far.answersValue)
         let removal = ValueUpdate(.remove, nil, .answersValue)
         let taken = try demand(.updateName, encoded(RecordUpdate.Action.value(removal)))
-        #expect(!taken.needsRoom && taken.answersValue)
+        #expect(!taken.needsSpace && taken.answersValue)
         #expect(throws: DatabaseError.self) {
             try demand(.update, encoded(ValueUpdate(.add(1))) + [0])
         }
@@ -247,7 +247,7 @@ import ValueCore
                 guard let stored = StoredRecord(bytes) else { return [] }
                 return [(OperationCode.get, false), (.get, true), (.look, false), (.look, true)].map
                 {
-                    Bytes(stored.answer(to: $0.0, withoutValue: $0.1))
+                    Bytes(stored.response(to: $0.0, withoutValue: $0.1))
                 }
             }
         }
@@ -260,11 +260,13 @@ import ValueCore
         let claim: Bytes = [8, 55, 48, 48, 48]
         #expect(answers(record(1, "7000", flags: 8))[2...] == [claim, claim])
         // Who asks for fields wants none of a string's bytes.
-        for (record, answer) in [(record(1, "ab"), [0]), (record(1, "7000", flags: 8), claim)] {
+        for (record, response) in [(record(1, "ab"), [0]), (record(1, "7000", flags: 8), claim)] {
             let told = try with(.look, [0, 0, 0, 0]) { operation in
-                record.withUnsafeBytes { StoredRecord($0).map { Bytes($0.answer(to: operation)) } }
+                record.withUnsafeBytes {
+                    StoredRecord($0).map { Bytes($0.response(to: operation)) }
+                }
             }
-            #expect(told == answer)
+            #expect(told == response)
         }
         #expect(answers(record(1, "short", flags: 2)).isEmpty && answers([1, 2]).isEmpty)
     }

@@ -85,7 +85,9 @@ private final class AwaitedStore: ObjectStore {
         second.recover([
             ChangeUploader.Recovered(source: source, view: try fixture.engine.snapshot())
         ])
-        second.follow([BackupDuty(group: GroupID(1), number: 1, stored: .none, storedTerm: .none)])
+        second.follow([
+            UploadAssignment(group: GroupID(1), number: 1, stored: .none, storedTerm: .none)
+        ])
         second.tick(at: start + .seconds(1))
         store.came.wait()
         second.close()
@@ -118,7 +120,9 @@ private final class AwaitedStore: ObjectStore {
                     try store.apply($0, fixture.at(6), nil)
                 }
             })
-        uploader.follow([BackupDuty(group: run.group, number: 1, stored: .none, storedTerm: .none)])
+        uploader.follow([
+            UploadAssignment(group: run.group, number: 1, stored: .none, storedTerm: .none)
+        ])
         for _ in 0..<6_000 where uploader.current.progress.isEmpty {
             uploader.tick(at: start + .seconds(1))
             usleep(10_000)

@@ -55,7 +55,7 @@ final class FullEngine: StorageEngine {
     func checkpoint() throws(DatabaseError) { try engine.checkpoint() }
     func prepareCheckpoint() -> PreparedCheckpoint { engine.prepareCheckpoint() }
     func reclaim(_ ranges: [KeyRange]) {}
-    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool { true }
+    func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool { true }
     var isHeldUp: Bool { isFull }
     var statistics: EngineStatistics { engine.statistics }
     func endWaiting() {}

@@ -157,17 +157,17 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
     /// What a client is told of a field: the error's code, or the answer.
     private func answer(
         _ outcome: EngineChanges.Outcome?, isOfName: Bool
-    ) throws -> (ErrorCode?, ValueAnswer?) {
+    ) throws -> (ErrorCode?, ValueResponse?) {
         let outcome = try #require(outcome)
         guard outcome.error == nil else { return (outcome.error?.code, nil) }
-        let answer = try ByteReader.decode(outcome.answer) { (reader) throws(DatabaseError) in
-            let whole = try ValueAnswer(from: &reader)
+        let response = try ByteReader.decode(outcome.response) { (reader) throws(DatabaseError) in
+            let whole = try ValueResponse(from: &reader)
             guard isOfName else { return whole }
             return try reader.readList { (reader) throws(DatabaseError) in
-                try ValueAnswer(from: &reader)
+                try ValueResponse(from: &reader)
             }[0]
         }
-        return (nil, answer)
+        return (nil, response)
     }
 
     /// Clients cannot tell a small hash from a table, nor when the one became the other.

@@ -51,9 +51,9 @@ import Testing
     }
 
     private func restored(
-        at moment: Sequencer, _ range: KeyRange = .all
+        at recoveryPoint: Sequencer, _ range: KeyRange = .all
     ) throws -> [RecordChange] {
-        let records = ArchivedRecords(cluster: cluster, table: table, moment: moment)
+        let records = ArchivedRecords(cluster: cluster, table: table, recoveryPoint: recoveryPoint)
         let next = try ArchiveListing(archive).open(records, range)
         var all: [RecordChange] = []
         while true {

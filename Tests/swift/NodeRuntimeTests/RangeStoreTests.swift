@@ -33,7 +33,7 @@ import Testing
             try apply([
                 .hold(
                     shard, .hash(virtualRanges: 2),
-                    QuorumPlacement(epoch: Epoch(1), owners: [ReplicaID(1)], substitutes: []),
+                    QuorumPlacement(epoch: Epoch(1), owners: [ReplicaID(1)], hintReplicas: []),
                     QuorumPolicy(copies: 1, writes: 1, reads: 1, conflicts: conflicts),
                     isFirst: true)
             ])

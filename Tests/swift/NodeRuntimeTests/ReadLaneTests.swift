@@ -47,17 +47,17 @@ import WireProtocol
             writer.writeRaw(operation)
         }
         try writer.bytes.withUnsafeBytes { try frames.append($0, (isLed: true, received: 7)) }
-        outcome = lane.answer(
+        outcome = lane.response(
             &frames, clock: clock * 1_000_000,
             isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) },
-            unconfirmed: UnconfirmedAnswers(),
+            unconfirmed: UnconfirmedResponses(),
             replica: { _ in
                 ReadLane.Group(
                     admission: ReadAdmission(
                         role: .leaseholder(canPropose: true), hasFetches: false),
                     store: fixture.store, requests: queue)
             })
-        var answers = [String?](repeating: nil, count: operations.count)
+        var responses = [String?](repeating: nil, count: operations.count)
         try lane.responses.take().withUnsafeBytes { bytes in
             guard let frame = try Frame.parse(bytes) else { return }
             #expect(frame.kind == .responses && frame.byteCount == bytes.count)
@@ -65,7 +65,7 @@ import WireProtocol
             while !reader.isAtEnd {
                 let response = try Response(from: &reader)
                 #expect(response.error == nil)
-                answers[Int(response.token)] =
+                responses[Int(response.token)] =
                     response.flags == .found
                     ? String(decoding: response.payload, as: UTF8.self) : "-"
             }
@@ -77,8 +77,8 @@ import WireProtocol
                 left.append(Bytes(try ClientOperation(from: &reader).bytes))
             }
         }
-        #expect(left == zip(operations, answers).filter { $1 == nil }.map(\.0))
-        return answers
+        #expect(left == zip(operations, responses).filter { $1 == nil }.map(\.0))
+        return responses
     }
 
     @Test func plainReadsAreAnsweredAndCounted() throws {

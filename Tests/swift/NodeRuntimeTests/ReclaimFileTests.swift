@@ -22,7 +22,7 @@ import Testing
             return file.load().left
         }
         reclaims.add(first, of: .lsm)
-        _ = reclaims.begin(at: .origin, lacksRoom: false)
+        _ = reclaims.begin(at: .origin, lacksSpace: false)
         reclaims.handOver()
         reclaims.add(second, of: .btree)
         #expect(afterRestart() == [.lsm: [first], .btree: [second]])
@@ -30,10 +30,10 @@ import Testing
         #expect(again == nil)
         reclaims.end(at: .origin, failed: [])
         #expect(afterRestart() == [.btree: [second]])
-        _ = reclaims.begin(at: .origin, lacksRoom: false)
+        _ = reclaims.begin(at: .origin, lacksSpace: false)
         reclaims.end(at: .origin, failed: [.btree])
         #expect(afterRestart() == [.btree: [second]])
-        _ = reclaims.begin(at: .origin + .seconds(60), lacksRoom: false)
+        _ = reclaims.begin(at: .origin + .seconds(60), lacksSpace: false)
         reclaims.end(at: .origin + .seconds(60), failed: [])
         #expect(afterRestart().isEmpty)
     }

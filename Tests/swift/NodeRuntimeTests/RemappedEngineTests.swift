@@ -75,8 +75,8 @@ import Testing
         let stores: [UInt32] = [1, 2, 3, 65]
         var view: (snapshot: any EngineSnapshot, records: [[Bytes]])?
         for step in 0..<300 {
-            let place = Int(random.below(4))
-            let (store, other) = (stores[place], stores[(place + 1 + Int(random.below(3))) % 4])
+            let index = Int(random.below(4))
+            let (store, other) = (stores[index], stores[(index + 1 + Int(random.below(3))) % 4])
             let from = UInt8(random.below(16))
             let to = random.below(4) == 0 ? nil : from + 1 + UInt8(random.below(8))
             let drawn = exchange(from, to, store, other)

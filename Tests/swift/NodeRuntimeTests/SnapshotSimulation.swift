@@ -197,15 +197,15 @@ final class SnapshotSimulation {
             query, from: sources[source].store, kept: keptViews[source])
         keptViews[source] = query.progress.isSettling ? view : nil
         let sink = CollectedRecords(bytesMax: 1 + Int(random.below(150)))
-        let answer = try SnapshotResponse.decode(
-            SnapshotPullReader(view, into: sink, bounds).answer(query).encoded())
-        guard answer.kind == .scan || answer.kind == .changes else {
+        let response = try SnapshotResponse.decode(
+            SnapshotPullReader(view, into: sink, bounds).response(query).encoded())
+        guard response.kind == .scan || response.kind == .changes else {
             source = (source + 1) % sources.count
             return
         }
         if query.progress.round != nil { resumedRounds += 1 }
         plan.receive(
-            answer, blocks: sink.records, byteCount: sink.byteCount,
+            response, blocks: sink.records, byteCount: sink.byteCount,
             sliceBytes: Int(random.below(400)), now: now)
     }
 

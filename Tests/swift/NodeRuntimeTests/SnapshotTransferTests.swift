@@ -48,7 +48,7 @@ struct SnapshotTransferTests {
         return try SnapshotPullReader(
             StoreView(of: source.store), into: CollectedRecords(bytesMax: bytesMax)
         )
-        .answer(query)
+        .response(query)
     }
 
     private func advance(_ source: StoreFixture, to index: UInt64, term: UInt64) throws {
@@ -59,10 +59,10 @@ struct SnapshotTransferTests {
     }
 
     @Test func aSmallGroupTakesOnePullAndStoresNoProgress() throws {
-        let answer = try pull(from: source(), bytesMax: 1 << 20)
-        #expect(answer.state?.applied.index == LogIndex(11))
+        let response = try pull(from: source(), bytesMax: 1 << 20)
+        #expect(response.state?.applied.index == LogIndex(11))
         var plan = SnapshotPlan<Int>(now: .origin)
-        plan.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 100, now: .origin)
+        plan.receive(response, blocks: [1], byteCount: 1, sliceBytes: 100, now: .origin)
         #expect(plan.steps.count == 2 && !plan.wantsPull)
     }
 
@@ -71,8 +71,8 @@ struct SnapshotTransferTests {
         var plan = SnapshotPlan<Int>(now: .origin)
         var pulls = 0
         while plan.wantsPull {
-            let answer = try pull(from: source, after: plan.pulled)
-            plan.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 3, now: .origin)
+            let response = try pull(from: source, after: plan.pulled)
+            plan.receive(response, blocks: [1], byteCount: 1, sliceBytes: 3, now: .origin)
             pulls += 1
         }
         #expect(pulls == 6)

@@ -19,7 +19,7 @@ import Testing
         var entries: [LogEntry] = []
         // The shard came with the first entry.
         let writes = [(OperationCode.put, "a", 5), (.put, "b", 6), (.delete, "a", 7)]
-        for (place, (code, key, time)) in writes.enumerated() {
+        for (index, (code, key, time)) in writes.enumerated() {
             let operation = fixture.bytes(code, key, code == .put ? [1] : [])
             try fixture.write(operation, at: UInt64(time))
             var payload = ByteWriter()
@@ -28,7 +28,7 @@ import Testing
             payload.writeRaw(operation)
             entries.append(
                 LogEntry(
-                    term: Term(1), index: LogIndex(UInt64(place + 2)), kind: .command,
+                    term: Term(1), index: LogIndex(UInt64(index + 2)), kind: .command,
                     payload: payload.take()))
         }
         let state = fixture.store.state

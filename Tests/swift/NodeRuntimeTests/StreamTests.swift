@@ -43,7 +43,7 @@ private final class Owner {
                 id: ShardID(UInt32(number + 1)), table: Self.table, range: range,
                 group: GroupID(1), epoch: Self.epoch, state: .active)
             let placement = QuorumPlacement(
-                epoch: Self.epoch, owners: Self.owners, substitutes: [])
+                epoch: Self.epoch, owners: Self.owners, hintReplicas: [])
             try log(
                 shard.id,
                 .hold(shard, Self.partitioning, placement, QuorumPolicy(), isFirst: true), at: 1)
@@ -134,7 +134,7 @@ private final class Owner {
 
     private func restored(_ archive: DataArchive, at time: UInt64) throws -> [Bytes: Bytes] {
         let records = ArchivedRecords(
-            cluster: 7, table: Owner.table, moment: Sequencer(endOf: time * 1_000_000))
+            cluster: 7, table: Owner.table, recoveryPoint: Sequencer(endOf: time * 1_000_000))
         var all: [Bytes: Bytes] = [:]
         for range in Owner.ranges {
             let next = try ArchiveListing(archive).openCopies(records, range, from: range.start)
@@ -182,8 +182,8 @@ private final class Owner {
             // Clocks of writers differ a little.
             let record = QuorumRecord(Owner.at(time + 3), value: value)
             let absent = Int(random.below(3))
-            for place in owners.indices where place != absent {
-                try owners[place].store(key, record, isNew: true, at: time)
+            for index in owners.indices where index != absent {
+                try owners[index].store(key, record, isNew: true, at: time)
             }
             late.append((absent, key, record))
             held[key] = value.map { [0] + $0 }
@@ -203,15 +203,15 @@ private final class Owner {
                     try owner.forgetDeletes()
                 }
             }
-            for place in owners.indices where place != lost || time < 200 {
-                if random.chance(1, in: 8) { try owners[place].send() }
-                if random.chance(1, in: 60) { try owners[place].copy() }
+            for index in owners.indices where index != lost || time < 200 {
+                if random.chance(1, in: 8) { try owners[index].send() }
+                if random.chance(1, in: 60) { try owners[index].copy() }
             }
         }
-        for place in owners.indices where place != lost {
+        for index in owners.indices where index != lost {
             // A mark: nothing of before comes any more.
-            try owners[place].log(ShardID(1), .request(.step(.tell)), at: 401)
-            try owners[place].send()
+            try owners[index].log(ShardID(1), .request(.step(.tell)), at: 401)
+            try owners[index].send()
         }
         for _ in 0..<25 {
             let time = 2 + random.below(399)

@@ -53,13 +53,13 @@ import ValueCore
                 fixture.bytes(.look, "b", []),
             ]), at: 50)
         #expect(outcome?.error == nil && outcome?.sequencer == fixture.at(50))
-        try (outcome?.answer ?? []).withUnsafeBytes { bytes in
-            let answers = try TransactionAnswer.list(bytes)
+        try (outcome?.response ?? []).withUnsafeBytes { bytes in
+            let responses = try TransactionResponse.list(bytes)
             #expect(
-                answers.map(\.error) == [nil, nil, nil, nil, nil, .invalidRequest, nil, nil])
-            #expect(answers.map(\.found) == [false, true, true, false, false, true, true, false])
-            #expect(Bytes(answers[2].payload) == Bytes("8".utf8))
-            #expect(answers[2].sequencer == fixture.at(50))
+                responses.map(\.error) == [nil, nil, nil, nil, nil, .invalidRequest, nil, nil])
+            #expect(responses.map(\.found) == [false, true, true, false, false, true, true, false])
+            #expect(Bytes(responses[2].payload) == Bytes("8".utf8))
+            #expect(responses[2].sequencer == fixture.at(50))
         }
         #expect(try value(of: "a") == "8" && value(of: "b") == nil && value(of: "c") == "x")
     }
@@ -100,9 +100,9 @@ import ValueCore
             (56, [read], [4, 1, 2, 98, 50]),
         ] as [(UInt64, [Bytes], Bytes)] {
             let outcome = try fixture.write(transaction(operations), at: time)
-            try (outcome?.answer ?? []).withUnsafeBytes { bytes in
-                let answer = try #require(try TransactionAnswer.list(bytes).last)
-                #expect(answer.found && Bytes(answer.payload) == expected)
+            try (outcome?.response ?? []).withUnsafeBytes { bytes in
+                let response = try #require(try TransactionResponse.list(bytes).last)
+                #expect(response.found && Bytes(response.payload) == expected)
             }
         }
     }
@@ -121,8 +121,8 @@ import ValueCore
     private func answers(_ operations: [Bytes], at time: UInt64) throws -> [Bytes] {
         let outcome = try #require(try fixture.write(transaction(operations), at: time))
         #expect(outcome.error == nil)
-        return try outcome.answer.withUnsafeBytes { bytes in
-            try TransactionAnswer.list(bytes).map {
+        return try outcome.response.withUnsafeBytes { bytes in
+            try TransactionResponse.list(bytes).map {
                 [$0.error?.rawValue ?? 0] + Bytes($0.payload.dropFirst())
             }
         }
@@ -152,9 +152,9 @@ import ValueCore
                 operations.flatMap { [$0("a"), $0("c")] } + [look("a"), look("c")], at: time)
             let alone = try answers(
                 operations.flatMap { [$0("b"), look("b")] } + [look("b")], at: time)
-            for place in 0...operations.count {
-                #expect(joined[2 * place] == alone[2 * place], "\(time): operation \(place)")
-                #expect(joined[2 * place + 1] == alone[2 * place], "\(time): operation \(place)")
+            for index in 0...operations.count {
+                #expect(joined[2 * index] == alone[2 * index], "\(time): operation \(index)")
+                #expect(joined[2 * index + 1] == alone[2 * index], "\(time): operation \(index)")
             }
         }
     }

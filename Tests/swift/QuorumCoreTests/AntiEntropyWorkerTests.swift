@@ -18,12 +18,12 @@ import Testing
         var copied = 0
         var copiedMax = Int.max
 
-        mutating func answer(_ request: QuorumRequest) -> QuorumAnswer.Content {
+        mutating func response(_ request: QuorumRequest) -> QuorumReply.Content {
             guard request.epoch == core.epoch else { return .key(.notTaken) }
             switch request.content {
             case .key(_, .store) where isFull: return .key(.notTaken)
             case .key(let key, let asked):
-                let (reply, record) = core.answer(
+                let (reply, record) = core.response(
                     asked, epoch: request.epoch, held: records[key], wallClock: 1)
                 records[key] = record
                 return .key(reply)
@@ -42,7 +42,7 @@ import Testing
             // As an engine that has deleted records in front.
             case .kept(nil): return .kept([], end: [])
             case .kept(let last):
-                let keptMax = QuorumAnswer.keptMax
+                let keptMax = QuorumReply.keptMax
                 let behind = sorted.filter { key in last.map { compareBytes($0, key) < 0 } ?? true }
                 return .kept(
                     behind.prefix(keptMax).map { HintedKey(key: $0, marks: records[$0]!.marks) },
@@ -63,7 +63,7 @@ import Testing
                 for entry in entries {
                     let copy = KeyRequest.store(entry.record, isNew: false)
                     records[entry.key] =
-                        core.answer(
+                        core.response(
                             copy, epoch: request.epoch, held: records[entry.key], wallClock: 1
                         ).record
                 }
@@ -80,7 +80,7 @@ import Testing
     private final class World {
         var hosts: [ReplicaID: Host] = [:]
         var placement: QuorumPlacement
-        var keeper: AntiEntropyWorker
+        var worker: AntiEntropyWorker
         var now = Instant(nanoseconds: 1_000_000_000_000)
         var random = SeededRandom(seed: 5)
         /// Of a hundred messages so many are lost.
@@ -89,20 +89,20 @@ import Testing
         var requests = 0
         private var newestDelete = Sequencer.zero
 
-        init(substitutes: [UInt32] = []) {
+        init(hintReplicas: [UInt32] = []) {
             placement = QuorumPlacement(
                 epoch: Epoch(1), owners: [1, 2, 3].map { ReplicaID($0) },
-                substitutes: substitutes.map { ReplicaID($0) })
-            keeper = AntiEntropyWorker(
-                of: .all, ShardID(1), terms: QuorumPolicy(), placement: placement, now: now)
+                hintReplicas: hintReplicas.map { ReplicaID($0) })
+            worker = AntiEntropyWorker(
+                of: .all, ShardID(1), policy: QuorumPolicy(), placement: placement, now: now)
             for replica in placement.members { add(replica, isFirst: replica <= ReplicaID(3)) }
         }
 
         /// With a keeper of level 6.
         func replaceKeeper() {
-            keeper = AntiEntropyWorker(
-                of: .all, ShardID(1), terms: QuorumPolicy(), placement: placement, now: now)
-            keeper.resumesCopies = true
+            worker = AntiEntropyWorker(
+                of: .all, ShardID(1), policy: QuorumPolicy(), placement: placement, now: now)
+            worker.resumesCopies = true
         }
 
         func add(_ replica: ReplicaID, isFirst: Bool) {
@@ -113,7 +113,7 @@ import Testing
         func place(_ next: QuorumPlacement) {
             placement = next
             for replica in hosts.keys { hosts[replica]?.core.adopt(next.epoch) }
-            keeper.place(next)
+            worker.place(next)
         }
 
         func write(_ key: Bytes, _ value: Bytes?, at time: UInt64, on replicas: [UInt32]) {
@@ -128,8 +128,8 @@ import Testing
             while now < end {
                 now = now + .milliseconds(100)
                 var effects: [AntiEntropyWorker.Effect] = []
-                keeper.miss(placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
-                keeper.tick(newestDelete: newestDelete, now: now, into: &effects)
+                worker.miss(placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
+                worker.tick(newestDelete: newestDelete, now: now, into: &effects)
                 while !effects.isEmpty {
                     let batch = effects
                     effects = []
@@ -148,10 +148,11 @@ import Testing
             }
             let isUp = hosts[request.replica]?.isUp == true
             let content =
-                isUp ? hosts[request.replica]!.answer(request) : QuorumAnswer.Content.key(.notTaken)
+                isUp
+                ? hosts[request.replica]!.response(request) : QuorumReply.Content.key(.notTaken)
             guard !random.chance(lossPercent, in: 100) else { return }
-            keeper.receive(
-                QuorumAnswer(number: request.number, epoch: placement.epoch, content: content),
+            worker.receive(
+                QuorumReply(number: request.number, epoch: placement.epoch, content: content),
                 now: now, into: &effects)
         }
 
@@ -196,13 +197,13 @@ import Testing
         world.hosts[ReplicaID(3)]!.isUp = false
         world.run(seconds: 1_000)
         #expect(world.records(1).count == 11)
-        #expect(world.keeper.silent == [ReplicaID(3)])
+        #expect(world.worker.silent == [ReplicaID(3)])
         world.hosts[ReplicaID(3)]!.isUp = true
         world.run(seconds: 1_000)
         for replica in 1...3 as ClosedRange<UInt32> {
             #expect(Array(world.records(replica).keys) == [key(20)])
         }
-        #expect(world.keeper.silent.isEmpty)
+        #expect(world.worker.silent.isEmpty)
     }
 
     /// No substitute has what it lacks.
@@ -217,10 +218,10 @@ import Testing
         world.run(seconds: 10)
         world.set(3, away: false)
         world.run(seconds: 1)
-        #expect(world.keeper.silent == [ReplicaID(3)])
+        #expect(world.worker.silent == [ReplicaID(3)])
         world.run(seconds: 4)
         #expect(world.records(3) == world.records(1))
-        #expect(world.keeper.silent.isEmpty)
+        #expect(world.worker.silent.isEmpty)
     }
 
     /// Lost messages draw the filling out, so that some moments are in its midst.
@@ -235,11 +236,11 @@ import Testing
         world.run(seconds: seconds)
         world.set(4, away: true)
         world.run(seconds: 1)
-        #expect(!world.keeper.isFilled)
+        #expect(!world.worker.isFilled)
         world.hosts[new] = older
         world.lossPercent = 0
         world.run(seconds: 5)
-        #expect(world.keeper.isFilled && world.hosts[new]?.core.sealed != nil)
+        #expect(world.worker.isFilled && world.hosts[new]?.core.sealed != nil)
         #expect(world.records(4).count == 600)
     }
 
@@ -247,7 +248,7 @@ import Testing
 
     @Test(arguments: Interruption.allCases)
     func aCopyResumesAtTheNewOwnersCursor(after interruption: Interruption) {
-        let (world, new, page, total) = (World(), ReplicaID(4), QuorumAnswer.keptMax, 1_500)
+        let (world, new, page, total) = (World(), ReplicaID(4), QuorumReply.keptMax, 1_500)
         for number in 0..<total { world.write(key(number), [1], at: 10, on: [1, 2, 3]) }
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: ReplicaID(3)))
@@ -255,7 +256,7 @@ import Testing
         let empty = world.hosts[new]
         world.hosts[new]?.copiedMax = page
         world.run(seconds: 1)
-        #expect(world.records(4).count == page && !world.keeper.isFilled)
+        #expect(world.records(4).count == page && !world.worker.isFilled)
 
         switch interruption {
         case .keeperLost: world.replaceKeeper()
@@ -271,7 +272,7 @@ import Testing
         world.hosts[new]?.copied = 0
         world.hosts[new]?.copiedMax = .max
         world.run(seconds: 5)
-        #expect(world.keeper.isFilled && world.records(4) == world.records(1))
+        #expect(world.worker.isFilled && world.records(4) == world.records(1))
         let resumes = interruption == .keeperLost || interruption == .recordLost
         #expect(world.hosts[new]?.copied == (resumes ? total - page : total))
         #expect(world.repaired == (interruption == .recordLost ? 1 : 0))
@@ -280,7 +281,7 @@ import Testing
     @Test func theCursorIsStoredAndPassesNoGap() throws {
         var replica = QuorumReplica(id: ReplicaID(4), epoch: Epoch(2), isFirst: false)
         func copy(_ start: Bytes, _ end: Bytes?, epoch: Epoch = Epoch(2)) throws
-            -> QuorumAnswer.Content
+            -> QuorumReply.Content
         {
             var writer = ByteWriter()
             replica.encode(into: &writer)
@@ -303,9 +304,9 @@ import Testing
     @Test func aNewKeeperComparesAtOnce() {
         let world = World()
         world.write(key(1), [1], at: 10, on: [2, 3])
-        #expect(world.keeper.silent == world.placement.owners)
+        #expect(world.worker.silent == world.placement.owners)
         world.run(seconds: 5)
-        #expect(world.records(1).count == 1 && world.keeper.silent.isEmpty)
+        #expect(world.records(1).count == 1 && world.worker.silent.isEmpty)
     }
 
     enum Trouble: CaseIterable { case away, mute, full }
@@ -321,15 +322,15 @@ import Testing
         for number in 0..<500 { world.write(key(number), [1], at: 10, on: [1]) }
         world.run(seconds: 20)
         #expect(world.records(2).count == 500)
-        #expect(world.keeper.silent == [ReplicaID(3)])
+        #expect(world.worker.silent == [ReplicaID(3)])
         world.set(3, away: false)
         world.hosts[ReplicaID(3)]!.isFull = false
         world.run(seconds: 45)
-        #expect(world.records(3).count == 500 && world.keeper.silent.isEmpty)
+        #expect(world.records(3).count == 500 && world.worker.silent.isEmpty)
     }
 
     @Test func whatASubstituteKeepsGoesToItsOwners() {
-        let world = World(substitutes: [4])
+        let world = World(hintReplicas: [4])
         world.run(seconds: 5)
         #expect(world.hosts[ReplicaID(4)]!.core.sealed != nil)
         for number in 0..<1_100 { world.write(key(number), [1], at: 10, on: [1, 2, 4]) }
@@ -339,7 +340,7 @@ import Testing
     }
 
     @Test func bothSubstitutesDeliverTheirHints() {
-        let world = World(substitutes: [4, 5])
+        let world = World(hintReplicas: [4, 5])
         world.run(seconds: 15)
         world.write(key(1), [1], at: 10, on: [1, 4])
         world.write(key(2), [1], at: 10, on: [1, 5])
@@ -348,7 +349,7 @@ import Testing
     }
 
     @Test func aStoppedSubstituteDoesNotBlockTheOther() {
-        let world = World(substitutes: [4, 5])
+        let world = World(hintReplicas: [4, 5])
         world.hosts[ReplicaID(4)]!.isUp = false
         world.write(key(1), [1], at: 10, on: [1, 5])
         world.run(seconds: 60)
@@ -367,7 +368,7 @@ import Testing
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: ReplicaID(3)))
         world.run(seconds: lossPercent == 0 ? 120 : 600)
-        #expect(world.keeper.isFilled)
+        #expect(world.worker.isFilled)
         let records = world.records(5)
         #expect(records.count == 5_000)
         #expect(records.values.count { $0.values.isEmpty } == 50)
@@ -375,7 +376,7 @@ import Testing
         // Twice five pages to read, five to store; what the sources hold differently is repaired key by key.
         if lossPercent == 0 { #expect(world.requests < 2_000, "\(world.requests)") }
         world.place(world.placement.switched())
-        #expect(!world.keeper.isFilled)
+        #expect(!world.worker.isFilled)
     }
 
     @Test(arguments: [1, 2, 3] as [UInt32]) func aNewOwnerDoesNotWaitForTheDeadOne(dead: UInt32) {
@@ -386,7 +387,7 @@ import Testing
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: ReplicaID(dead)))
         world.run(seconds: 5)
-        #expect(world.keeper.isFilled && world.records(5).count == 1)
+        #expect(world.worker.isFilled && world.records(5).count == 1)
     }
 
     @Test func whoIsLeftFillsANewOwner() {
@@ -398,7 +399,7 @@ import Testing
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: .none))
         world.run(seconds: 120)
-        #expect(world.keeper.isFilled)
+        #expect(world.worker.isFilled)
         #expect(world.records(5).count == 500)
     }
 
@@ -408,10 +409,10 @@ import Testing
         world.hosts[ReplicaID(3)]!.refusesToCompare = true
         for number in 0..<100 { world.write(key(number), [1], at: 10, on: [1]) }
         for _ in 0..<40 {
-            world.keeper.restsUntil = world.now + .milliseconds(300)
+            world.worker.restsUntil = world.now + .milliseconds(300)
             world.run(seconds: 1)
         }
-        #expect(world.records(2).count == 100 && world.keeper.silent == [ReplicaID(3)])
+        #expect(world.records(2).count == 100 && world.worker.silent == [ReplicaID(3)])
     }
 
     /// Clients go first: nothing is copied or repaired before the pace allows it.
@@ -421,11 +422,11 @@ import Testing
         let new = ReplicaID(5)
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: ReplicaID(3)))
-        world.keeper.restsUntil = world.now + .seconds(60)
+        world.worker.restsUntil = world.now + .seconds(60)
         world.run(seconds: 50)
-        #expect(world.keeper.isResting && world.records(5).isEmpty)
+        #expect(world.worker.isResting && world.records(5).isEmpty)
         world.run(seconds: 20)
-        #expect(world.keeper.isFilled && !world.keeper.isResting)
+        #expect(world.worker.isFilled && !world.worker.isResting)
         #expect(world.records(5).count == 100)
     }
 }

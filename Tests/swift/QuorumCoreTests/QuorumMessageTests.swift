@@ -54,7 +54,7 @@ import Testing
     @Test func answersComeBack() throws {
         let record = QuorumRecord(Self.first, value: [1, 2])
         let bare = QuorumRecord(Self.first, value: nil)
-        let contents: [QuorumAnswer.Content] = [
+        let contents: [QuorumReply.Content] = [
             .key(
                 .holding(
                     Holding(record: record, floor: .zero), sealed: Self.second, isBare: false)),
@@ -76,10 +76,10 @@ import Testing
         ]
         for (number, content) in contents.enumerated() {
             try comesBack(
-                QuorumAnswer(
+                QuorumReply(
                     number: UInt64(number), epoch: Epoch(3), strain: 80, content: content),
                 { $0.encode(into: &$1) },
-                { (reader) throws(DatabaseError) in try QuorumAnswer(from: &reader) })
+                { (reader) throws(DatabaseError) in try QuorumReply(from: &reader) })
         }
     }
 }

@@ -14,15 +14,15 @@ private struct Bench {
 
     static let placement = QuorumPlacement(
         epoch: Epoch(1), owners: (1...3).map { ReplicaID(UInt32($0)) },
-        substitutes: [ReplicaID(4)])
+        hintReplicas: [ReplicaID(4)])
 
     init(
         _ goal: QuorumOperation.Goal, isSloppy: Bool = false,
         placement: QuorumPlacement = Bench.placement
     ) {
-        for place in replicas.indices { replicas[place].adopt(placement.epoch) }
+        for index in replicas.indices { replicas[index].adopt(placement.epoch) }
         operation = QuorumOperation(
-            goal, terms: QuorumPolicy(isSloppy: isSloppy), placement: placement,
+            goal, policy: QuorumPolicy(isSloppy: isSloppy), placement: placement,
             patience: .milliseconds(100), deadline: now + .milliseconds(1_000), now: now)
     }
 
@@ -44,12 +44,12 @@ private struct Bench {
     }
 
     /// These replicas answer what was sent to them, all others get nothing.
-    mutating func answer(_ replicas: Int...) {
+    mutating func respond(_ replicas: Int...) {
         let requests = sent
         sent = []
         for (request, replica) in requests where replicas.contains(replica) {
             let core = self.replicas[replica - 1]
-            let (reply, record) = core.answer(
+            let (reply, record) = core.response(
                 request, epoch: operation.epoch, held: held[replica - 1], wallClock: 1)
             held[replica - 1] = record
             var effects: [QuorumOperation.Effect] = []
@@ -70,7 +70,7 @@ private struct Bench {
     }
 
     mutating func place(_ placement: QuorumPlacement) {
-        for place in replicas.indices { replicas[place].adopt(placement.epoch) }
+        for index in replicas.indices { replicas[index].adopt(placement.epoch) }
         var effects: [QuorumOperation.Effect] = []
         operation.place(placement, now: now, into: &effects)
         perform(effects)
@@ -86,12 +86,12 @@ private struct Bench {
     }
 
     /// One round trip, and one value on the wire.
-    @Test func ownersThatAgreeAnswerAtOnce() {
+    @Test func ownersThatAgreeResponseAtOnce() {
         var bench = Bench(.read)
         bench.held = [new, new, old, nil]
         bench.tick()
         #expect(bench.sent.map(\.request) == [.ask(withValues: true), .ask(withValues: false)])
-        bench.answer(1, 2)
+        bench.respond(1, 2)
         #expect(bench.outcomes == read(new) && bench.operation.isOver)
     }
 
@@ -100,12 +100,12 @@ private struct Bench {
         var bench = Bench(.read)
         bench.held = [old, new, old, nil]
         bench.tick()
-        bench.answer(1, 2)
+        bench.respond(1, 2)
         #expect(bench.outcomes == [])
         // Now with values.
-        bench.answer(1, 2)
+        bench.respond(1, 2)
         #expect(bench.outcomes == [])
-        bench.answer(1)
+        bench.respond(1)
         #expect(bench.outcomes == read(new))
         #expect(bench.held[0] == new)
     }
@@ -115,10 +115,10 @@ private struct Bench {
         var bench = Bench(.read, isSloppy: true)
         bench.held = [old, new, new, nil]
         bench.tick()
-        bench.answer(1, 2)
+        bench.respond(1, 2)
         #expect(bench.sent.map(\.to) == [2, 3])
         // Silence still is.
-        bench.answer()
+        bench.respond()
         bench.tick(after: 100)
         #expect(bench.sent.map(\.to) == [2, 3, 4])
     }
@@ -128,8 +128,8 @@ private struct Bench {
         let ahead = QuorumRecord(sequencer(1_000), value: [2])
         bench.held = [ahead, ahead, nil, nil]
         bench.tick()
-        bench.answer(1, 2)
-        bench.answer(2, 3)
+        bench.respond(1, 2)
+        bench.respond(2, 3)
         guard case .written(let sequencer) = bench.outcomes.first else {
             Issue.record("\(bench.outcomes)")
             return
@@ -140,7 +140,7 @@ private struct Bench {
         #expect(!bench.operation.isOver)
         bench.tick(after: 100)
         #expect(bench.sent.map(\.to) == [1, 4])
-        bench.answer(4)
+        bench.respond(4)
         #expect(bench.operation.isOver && bench.outcomes.count == 1)
     }
 
@@ -151,11 +151,11 @@ private struct Bench {
         #expect(bench.outcomes == [.unavailable])
         bench = Bench(.write([1]))
         bench.tick()
-        bench.answer(1, 2)
-        bench.answer(1)
+        bench.respond(1, 2)
+        bench.respond(1)
         // A hint does not count in a strict table.
         bench.tick(after: 100)
-        bench.answer(4)
+        bench.respond(4)
         bench.tick(after: 900)
         #expect(bench.outcomes == [.unknown])
     }
@@ -164,12 +164,12 @@ private struct Bench {
         var bench = Bench(.write([1]), isSloppy: true)
         bench.tick()
         bench.tick(after: 100)
-        bench.answer(1, 4)
+        bench.respond(1, 4)
         // The third owner was asked later, and has not timed out yet.
         bench.tick(after: 100)
-        bench.answer(1, 4)
+        bench.respond(1, 4)
         bench.tick(after: 100)
-        bench.answer(1, 4)
+        bench.respond(1, 4)
         #expect(bench.outcomes.count == 1 && bench.held[3]?.values.first?.bytes == [1])
     }
 
@@ -178,10 +178,10 @@ private struct Bench {
         bench.tick()
         bench.refuse(2)
         bench.refuse(3)
-        bench.answer(1, 4)
+        bench.respond(1, 4)
         bench.refuse(2)
         bench.refuse(3)
-        bench.answer(1, 4)
+        bench.respond(1, 4)
         #expect(bench.outcomes.count == 1 && bench.operation.isOver)
     }
 
@@ -191,9 +191,9 @@ private struct Bench {
         bench.tick()
         bench.tick(after: 100)
         #expect(bench.sent.map(\.to) == [1])
-        bench.answer(1)
+        bench.respond(1)
         #expect(bench.outcomes == [])
-        bench.answer(2)
+        bench.respond(2)
         #expect(bench.outcomes.count == 1 && bench.held[0] == bench.held[1])
     }
 
@@ -201,10 +201,10 @@ private struct Bench {
         var bench = Bench(.put([1], context: []))
         bench.replicas[0] = QuorumReplica(id: ReplicaID(1), epoch: Epoch(1), isFirst: false)
         bench.tick()
-        bench.answer(1)
+        bench.respond(1)
         #expect(bench.sent.map(\.to) == [2])
-        bench.answer(2)
-        bench.answer(1)
+        bench.respond(2)
+        bench.respond(1)
         #expect(bench.outcomes.count == 1 && bench.held[0]?.values.count == 1)
     }
 
@@ -213,7 +213,7 @@ private struct Bench {
         var bench = Bench(.put([1], context: []))
         bench.tick()
         let core = bench.replicas[0]
-        let (reply, record) = core.answer(
+        let (reply, record) = core.response(
             .put([1], context: []), epoch: Epoch(1), held: nil, wallClock: 1)
         bench.held[0] = record
         bench.sent = []
@@ -224,8 +224,8 @@ private struct Bench {
             reply, from: core.id, epoch: Epoch(1), clock: &bench.clock, now: bench.now,
             into: &effects)
         bench.perform(effects)
-        bench.answer(1, 2)
-        bench.answer(2)
+        bench.respond(1, 2)
+        bench.respond(2)
         #expect(bench.outcomes.count == 1 && bench.held[1] == record)
     }
 
@@ -235,13 +235,13 @@ private struct Bench {
             .filling(ReplicaID(4), for: ReplicaID(leaving))
         var bench = Bench(.put([1], context: []), placement: filling)
         bench.tick()
-        bench.answer(1, 2, 3)
+        bench.respond(1, 2, 3)
         // The copies arrive after the epoch has changed, and are rejected.
-        bench.answer()
+        bench.respond()
         var finished = filling.switched().finished()
         finished.readers.reverse()
         bench.place(finished)
-        for _ in 0..<2 { bench.answer(1, 2, 3, 4) }
+        for _ in 0..<2 { bench.respond(1, 2, 3, 4) }
         #expect(bench.outcomes == [.written(bench.held[3]?.newest ?? .zero)])
     }
 
@@ -254,17 +254,17 @@ private struct Bench {
         #expect(bench.sent.map(\.to) == [2, 3, 1])
     }
 
-    @Test func ownersThatAreLeftAnswerAlone() {
+    @Test func ownersThatAreLeftResponseAlone() {
         let left = Bench.placement.without([ReplicaID(1), ReplicaID(2)])
         var bench = Bench(.read, placement: left)
         bench.held = [nil, nil, new, nil]
         bench.tick()
-        bench.answer(3)
+        bench.respond(3)
         #expect(bench.outcomes == read(new) && bench.operation.isOver)
         bench = Bench(.write([1]), placement: left)
         bench.tick()
-        bench.answer(3)
-        bench.answer(3)
+        bench.respond(3)
+        bench.respond(3)
         #expect(bench.outcomes.count == 1 && bench.operation.isOver)
     }
 
@@ -273,8 +273,8 @@ private struct Bench {
         var bench = Bench(.repair(members))
         bench.held = [old, nil, new, nil]
         bench.tick()
-        bench.answer(1, 2, 3)
-        bench.answer(1, 2)
+        bench.respond(1, 2, 3)
+        bench.respond(1, 2)
         #expect(bench.outcomes == [.repaired])
         #expect(bench.held == [new, new, new, nil])
     }
@@ -284,11 +284,11 @@ private struct Bench {
     @Test func aWriteEndsAtOnceWhenTooFewHaveRoom() {
         var bench = Bench(.write([1]))
         bench.tick()
-        bench.answer(1, 2)
+        bench.respond(1, 2)
         bench.refuse(1, .refused(full))
         #expect(bench.outcomes == [])
         bench.refuse(2, .refused(full))
-        #expect(bench.outcomes == [.unknown] && bench.operation.lackOfRoom == full)
+        #expect(bench.outcomes == [.unknown] && bench.operation.lackOfSpace == full)
     }
 
     @Test func aPutGoesToAnOwnerThatHasRoom() {
@@ -305,14 +305,14 @@ private struct Bench {
         var bench = Bench(.read)
         bench.held = [new, new, new, nil]
         bench.tick()
-        bench.answer(1)
+        bench.respond(1)
         bench.place(Bench.placement.substituting([]))
-        bench.answer(2)
+        bench.respond(2)
         #expect(bench.outcomes == [])
-        bench.answer(1)
+        bench.respond(1)
         #expect(bench.outcomes == [])
         bench.tick(after: 100)
-        bench.answer(1, 2)
+        bench.respond(1, 2)
         #expect(bench.outcomes == read(new))
     }
 }

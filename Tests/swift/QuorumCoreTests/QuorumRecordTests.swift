@@ -17,7 +17,7 @@ func owner(_ id: UInt32, epoch: UInt32 = 1) -> QuorumReplica {
         _ value: Bytes?, at owner: QuorumReplica, over held: QuorumRecord?,
         context: [Sequencer] = [], time: UInt64 = 1
     ) throws -> QuorumRecord {
-        let reply = owner.answer(
+        let reply = owner.response(
             .put(value, context: context), epoch: owner.epoch, held: held, wallClock: time
         ).reply
         guard case .put(let record, _) = reply else { throw reply.failure }
@@ -113,14 +113,14 @@ func owner(_ id: UInt32, epoch: UInt32 = 1) -> QuorumReplica {
         for round in 0..<300 {
             var held = [QuorumRecord?](repeating: nil, count: 3)
             for step in 0..<12 {
-                let place = Int(random.below(3))
+                let index = Int(random.below(3))
                 let other = held[Int(random.below(3))]
                 if random.chance(1, in: 2) {
-                    held[place] = merged(held[place], other)
+                    held[index] = merged(held[index], other)
                 } else {
                     let value: Bytes? = random.chance(1, in: 4) ? nil : [UInt8(step)]
-                    held[place] = try put(
-                        value, at: owner(UInt32(place + 1)), over: held[place],
+                    held[index] = try put(
+                        value, at: owner(UInt32(index + 1)), over: held[index],
                         context: random.chance(1, in: 3) ? [] : other?.marks ?? [],
                         time: random.below(20))
                 }

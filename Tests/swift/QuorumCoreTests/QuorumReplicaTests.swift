@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct QuorumReplicaTests {
     /// What a replica says, and what it then holds.
-    private struct Answer: Equatable {
+    private struct Outcome: Equatable {
         var reply: KeyReply
         var record: QuorumRecord?
 
@@ -16,15 +16,15 @@ import Testing
 
     private func ask(
         _ replica: QuorumReplica, _ request: KeyRequest, over held: QuorumRecord?
-    ) -> Answer {
-        let (reply, record) = replica.answer(
+    ) -> Outcome {
+        let (reply, record) = replica.response(
             request, epoch: replica.epoch, held: held, wallClock: 0)
-        return Answer(reply, record)
+        return Outcome(reply, record)
     }
 
     private func store(
         _ record: QuorumRecord, isNew: Bool, at replica: QuorumReplica, over held: QuorumRecord?
-    ) -> Answer {
+    ) -> Outcome {
         ask(replica, .store(record, isNew: isNew), over: held)
     }
 
@@ -32,8 +32,8 @@ import Testing
         var replica = owner(1, epoch: 3)
         let ask = KeyRequest.ask(withValues: true)
         for epoch in [2, 4] as [UInt32] {
-            let answer = replica.answer(ask, epoch: Epoch(epoch), held: nil, wallClock: 0)
-            #expect(answer.reply == .notTaken)
+            let response = replica.response(ask, epoch: Epoch(epoch), held: nil, wallClock: 0)
+            #expect(response.reply == .notTaken)
             #expect(replica.apply(.tell, epoch: Epoch(epoch), isEmpty: true) == nil)
         }
         replica.adopt(Epoch(2))
@@ -45,15 +45,15 @@ import Testing
         var replica = owner(1)
         let late = QuorumRecord(sequencer(7), value: [7])
         _ = replica.apply(.seal(sequencer(10)), epoch: Epoch(1), isEmpty: false)
-        #expect(store(late, isNew: true, at: replica, over: nil) == Answer(.notTaken, nil))
-        #expect(store(late, isNew: false, at: replica, over: nil) == Answer(.stored, late))
+        #expect(store(late, isNew: true, at: replica, over: nil) == Outcome(.notTaken, nil))
+        #expect(store(late, isNew: false, at: replica, over: nil) == Outcome(.stored, late))
         // Sent again: it is there already.
-        #expect(store(late, isNew: true, at: replica, over: late) == Answer(.stored, late))
+        #expect(store(late, isNew: true, at: replica, over: late) == Outcome(.stored, late))
         let taken = replica.apply(.agree(sequencer(10)), epoch: Epoch(1), isEmpty: false)
         #expect(taken == Floors(sealed: sequencer(10), agreed: sequencer(10)))
-        #expect(store(late, isNew: false, at: replica, over: nil) == Answer(.stored, nil))
+        #expect(store(late, isNew: false, at: replica, over: nil) == Outcome(.stored, nil))
         let next = QuorumRecord(sequencer(11), value: nil)
-        #expect(store(next, isNew: true, at: replica, over: late) == Answer(.stored, next))
+        #expect(store(next, isNew: true, at: replica, over: late) == Outcome(.stored, next))
     }
 
     @Test func agreesToNothingThatItDidNotSeal() {
@@ -65,21 +65,21 @@ import Testing
     @Test func aNewReplicaTakesCopiesUntilItIsOpened() {
         var replica = QuorumReplica(id: ReplicaID(4), epoch: Epoch(1), isFirst: false)
         let record = QuorumRecord(sequencer(7), value: [7])
-        #expect(store(record, isNew: true, at: replica, over: nil) == Answer(.notTaken, nil))
-        #expect(store(record, isNew: false, at: replica, over: nil) == Answer(.stored, record))
+        #expect(store(record, isNew: true, at: replica, over: nil) == Outcome(.notTaken, nil))
+        #expect(store(record, isNew: false, at: replica, over: nil) == Outcome(.stored, record))
         #expect(replica.apply(.tell, epoch: Epoch(1), isEmpty: true) == nil)
         #expect(replica.apply(.seal(sequencer(3)), epoch: Epoch(1), isEmpty: true) == nil)
         _ = replica.apply(.open(above: sequencer(6)), epoch: Epoch(1), isEmpty: true)
         #expect(replica.sealed == sequencer(6))
-        #expect(store(record, isNew: true, at: replica, over: nil) == Answer(.stored, record))
+        #expect(store(record, isNew: true, at: replica, over: nil) == Outcome(.stored, record))
     }
 
     @Test func aSubstituteForgetsWhatItKeptAndNothingNewer() {
         let replica = owner(4)
         let kept = QuorumRecord(sequencer(7), value: [7])
-        #expect(ask(replica, .forget(marks: kept.marks), over: kept) == Answer(.stored, nil))
+        #expect(ask(replica, .forget(marks: kept.marks), over: kept) == Outcome(.stored, nil))
         let older = KeyRequest.forget(marks: [sequencer(6)])
-        #expect(ask(replica, older, over: kept) == Answer(.stored, kept))
+        #expect(ask(replica, older, over: kept) == Outcome(.stored, kept))
     }
 
     @Test func termsThatPromiseTooMuchAreRefused() throws {
@@ -96,16 +96,16 @@ import Testing
     /// Writes meet reads of the placement before and of the one behind, in every step.
     @Test func anOwnerIsReplacedInSteps() {
         let owners = (1...3).map { ReplicaID(UInt32($0)) }
-        let first = QuorumPlacement(epoch: Epoch(1), owners: owners, substitutes: [])
+        let first = QuorumPlacement(epoch: Epoch(1), owners: owners, hintReplicas: [])
         let filling = first.filling(ReplicaID(4), for: ReplicaID(3))
-        #expect(filling.newcomer == ReplicaID(4) && filling.readers == owners)
+        #expect(filling.joiningOwner == ReplicaID(4) && filling.readers == owners)
         #expect(filling.owners == owners + [ReplicaID(4)])
         #expect(filling.withdrawn().sets == first.sets)
         let switched = filling.switched()
-        #expect(switched.newcomer == nil && switched.readers == switched.sets[1])
-        let terms = QuorumPolicy()
-        #expect(!switched.mayFinish(stored: [ReplicaID(1), ReplicaID(4)], terms))
-        #expect(switched.mayFinish(stored: [ReplicaID(1), ReplicaID(2)], terms))
+        #expect(switched.joiningOwner == nil && switched.readers == switched.sets[1])
+        let policy = QuorumPolicy()
+        #expect(!switched.mayFinish(stored: [ReplicaID(1), ReplicaID(4)], policy))
+        #expect(switched.mayFinish(stored: [ReplicaID(1), ReplicaID(2)], policy))
         let last = switched.finished()
         #expect(last.isSettled && last.owners == [1, 2, 4].map { ReplicaID($0) })
         #expect(last.epoch == Epoch(4))
@@ -113,18 +113,19 @@ import Testing
 
     /// What holds for the terms holds among those that are left, too.
     @Test func ownersThatAreLostLeaveTogether() throws {
-        for terms in [(3, 2, 2), (3, 1, 3), (5, 3, 3), (5, 2, 4), (4, 4, 3)].map({
+        for policy in [(3, 2, 2), (3, 1, 3), (5, 3, 3), (5, 2, 4), (4, 4, 3)].map({
             QuorumPolicy(copies: $0, writes: $1, reads: $2)
         }) {
-            try terms.check()
-            for left in 1...terms.copies { try terms.among(left).check() }
+            try policy.check()
+            for left in 1...policy.copies { try policy.among(left).check() }
         }
         func replicas(_ ids: UInt32...) -> [ReplicaID] { ids.map { ReplicaID($0) } }
-        let first = QuorumPlacement(epoch: Epoch(1), owners: replicas(1, 2, 3), substitutes: [])
+        let first = QuorumPlacement(epoch: Epoch(1), owners: replicas(1, 2, 3), hintReplicas: [])
         let left = first.without(replicas(1, 2))
         #expect(left.isSettled && left.readers == replicas(3) && left.epoch == Epoch(2))
         let adding = left.filling(ReplicaID(4), for: .none)
-        #expect(adding.newcomer == ReplicaID(4) && adding.sets == [replicas(3), replicas(3, 4)])
+        #expect(
+            adding.joiningOwner == ReplicaID(4) && adding.sets == [replicas(3), replicas(3, 4)])
         let added = adding.switched()
         #expect(!added.mayFinish(stored: replicas(4), QuorumPolicy()))
         #expect(added.mayFinish(stored: replicas(3), QuorumPolicy()))
@@ -132,7 +133,8 @@ import Testing
 
         let filling = first.filling(ReplicaID(4), for: ReplicaID(1))
         let filled = filling.without(replicas(1, 2))
-        #expect(filled.newcomer == ReplicaID(4) && filled.sets == [replicas(3), replicas(3, 4)])
+        #expect(
+            filled.joiningOwner == ReplicaID(4) && filled.sets == [replicas(3), replicas(3, 4)])
         // The old and the new one may each have a write that no other one has.
         let both = filling.switched().without(replicas(2, 3))
         #expect(both.isSettled && both.readers == replicas(1, 4))
@@ -152,7 +154,7 @@ import Testing
             #expect(back == replica)
         }
         let first = QuorumPlacement(
-            epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2)], substitutes: [ReplicaID(3)])
+            epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2)], hintReplicas: [ReplicaID(3)])
         let filling = first.filling(ReplicaID(4), for: ReplicaID(1))
         let alone = first.without([ReplicaID(1)])
         let adding = alone.filling(ReplicaID(4), for: .none)

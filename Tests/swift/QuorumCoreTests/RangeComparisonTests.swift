@@ -9,7 +9,7 @@ private struct Copy {
     /// Of the cut that is under way, counted when it came up.
     private var counted: KeyPart?
 
-    private func place(of key: Bytes) -> Int {
+    private func position(of key: Bytes) -> Int {
         var low = 0
         var high = records.count
         while low < high {
@@ -24,7 +24,7 @@ private struct Copy {
     }
 
     private func slice(_ range: KeyRange) -> ArraySlice<(key: Bytes, record: QuorumRecord)> {
-        records[place(of: range.start)..<(range.end.map { place(of: $0) } ?? records.count)]
+        records[position(of: range.start)..<(range.end.map { position(of: $0) } ?? records.count)]
     }
 
     private func count(_ range: KeyRange) -> KeyPart {
@@ -35,11 +35,11 @@ private struct Copy {
     }
 
     mutating func hold(_ record: QuorumRecord?, _ key: Bytes) {
-        let place = place(of: key)
+        let index = position(of: key)
         let old =
-            place < records.count && records[place].key == key ? records[place].record : nil
-        if old != nil { records.remove(at: place) }
-        if let record { records.insert((key, record), at: place) }
+            index < records.count && records[index].key == key ? records[index].record : nil
+        if old != nil { records.remove(at: index) }
+        if let record { records.insert((key, record), at: index) }
         sums.replace(key, old, by: record)
         if counted == nil, let range = sums.cut?.range { counted = count(range) }
     }
@@ -50,10 +50,10 @@ private struct Copy {
     }
 
     var hasRightSums: Bool {
-        sums.leaves.indices.allSatisfy { place in
-            let isLast = place + 1 == sums.leaves.count
-            let end = isLast ? nil : sums.leaves[place + 1].start
-            return sums.leaves[place] == count(KeyRange(start: sums.leaves[place].start, end: end))
+        sums.leaves.indices.allSatisfy { index in
+            let isLast = index + 1 == sums.leaves.count
+            let end = isLast ? nil : sums.leaves[index + 1].start
+            return sums.leaves[index] == count(KeyRange(start: sums.leaves[index].start, end: end))
         }
     }
 
@@ -127,7 +127,7 @@ private struct Copy {
         #expect(parts < 4_000, "\(parts)")
     }
 
-    @Test func longKeysDoNotOutgrowAnAnswer() {
+    @Test func longKeysDoNotOutgrowAnResponse() {
         var parts = KeyParts(ComparedRange(range: .all, bits: 0))
         for number in 0..<40 as Range<UInt8> {
             #expect(!parts.isDone)
@@ -166,7 +166,7 @@ private struct Copy {
 
     @Test func aRoundTakesItsStepsInOrder() {
         let placement = QuorumPlacement(
-            epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2)], substitutes: [ReplicaID(3)])
+            epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2)], hintReplicas: [ReplicaID(3)])
         let floor = sequencer(9)
         let floors = Floors(sealed: floor, agreed: .zero)
         var round = RangeRound(raising: floor, in: placement)

@@ -40,7 +40,7 @@ import ValueCore
             case .dropped: "dropped"
             case .kept: "kept"
             case .lasting(let milliseconds): "for \(milliseconds)"
-            case .until(let moment): "until \(moment.milliseconds)"
+            case .until(let time): "until \(time.milliseconds)"
             }
         let change =
             switch update.change {

@@ -110,11 +110,11 @@ import Testing
     }
 
     @Test(arguments: [0, 8, 16, 24, 44, 300])
-    func aDamagedBatchWithoutItsSyncMarkerIsReported(place: Int) throws {
+    func aDamagedBatchWithoutItsSyncMarkerIsReported(index: Int) throws {
         let (directory, path, offsets) = try threeBatches()
         directory.removeSyncMarker()
         var bytes = directory.read(directory.segments[0])
-        bytes[offsets[2] + place] ^= 1
+        bytes[offsets[2] + index] ^= 1
         directory.write(directory.segments[0], bytes)
         let harness = try LogHarness(directory)
         #expect(harness.log.takeWarning()?.contains("\(path): offset \(offsets[2])") == true)

@@ -102,7 +102,7 @@ import Testing
     @Test func aWriteWaitsUntilThereIsSpaceToRestoreThem() throws {
         let refusals = Atomic(0)
         var options = LogOptions.small
-        options.waitsForRoom = true
+        options.waitsForSpace = true
         options.operations.create = { path in
             let isFull =
                 path.contains(LogFormat.segmentName(2))

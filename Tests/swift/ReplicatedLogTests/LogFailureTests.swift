@@ -72,7 +72,7 @@ private final class Injector: Sendable {
     /// failure; then opens the directory again: all that was acknowledged must be there. A log that waits
     /// for room ends only with the sync of a segment that finds none.
     @Test(arguments: [(EIO, false), (ENOSPC, false), (EIO, true), (ENOSPC, true)])
-    func everyCallMayFail(code: Int32, waitsForRoom: Bool) throws {
+    func everyCallMayFail(code: Int32, waitsForSpace: Bool) throws {
         var failAt = 1
         var survived = 0
         while true {
@@ -81,7 +81,7 @@ private final class Injector: Sendable {
             var options = LogOptions.small
             options.segmentBytes = 4 << 10
             options.operations = injector.operations
-            options.waitsForRoom = waitsForRoom
+            options.waitsForSpace = waitsForSpace
             let harness = try LogHarness(directory, options)
             injector.arm(failAt: failAt, code: code)
             var acknowledged: UInt64 = 0
@@ -105,7 +105,7 @@ private final class Injector: Sendable {
             if let failure {
                 #expect(failure.fault == (code == EIO ? .broken : .full), "\(context)")
                 #expect(failure.message.contains(String(cString: strerror(code))), "\(context)")
-                if waitsForRoom, code == ENOSPC {
+                if waitsForSpace, code == ENOSPC {
                     #expect(failure.message.hasPrefix("sync \(directory.path)/"), "\(failure)")
                 }
             }
@@ -124,7 +124,7 @@ private final class Injector: Sendable {
         // The sync markers of the 20 batches are left out when the disk is full.
         if code == ENOSPC { survived -= 20 }
         // With EIO, a removal that nobody waits for.
-        #expect(waitsForRoom && code == ENOSPC ? survived > 20 : survived < 20, "\(survived)")
+        #expect(waitsForSpace && code == ENOSPC ? survived > 20 : survived < 20, "\(survived)")
     }
 
     @Test func theFirstErrorIsFinal() throws {

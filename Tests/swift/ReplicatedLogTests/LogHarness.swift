@@ -17,7 +17,7 @@ extension TemporaryDirectory {
         var bytes = read(name)
         for offset in stride(from: 0, to: bytes.count, by: LogFormat.alignment)
         where bytes.withUnsafeBytes({ BatchHeader($0, at: offset) })?.flags == BatchHeader.isProbe {
-            for place in offset..<offset + LogFormat.batchHeaderBytes { bytes[place] = 0 }
+            for index in offset..<offset + LogFormat.batchHeaderBytes { bytes[index] = 0 }
         }
         write(name, bytes)
     }

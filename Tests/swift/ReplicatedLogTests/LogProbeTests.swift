@@ -12,9 +12,9 @@ import Testing
 @Suite struct LogProbeTests {
     /// Asks for a probe and waits until it is written.
     private func probe(_ log: ReplicatedLog) {
-        let before = log.pace.endedAt
+        let before = log.writeLatency.endedAt
         log.probe()
-        while log.pace.endedAt == before, log.failure == nil { sched_yield() }
+        while log.writeLatency.endedAt == before, log.failure == nil { sched_yield() }
     }
 
     @Test func aProbeAtTheEndIsNoTornTail() throws {
@@ -39,8 +39,9 @@ import Testing
         let harness = try LogHarness(directory)
         defer { harness.log.close() }
         func wantsProbe() -> Bool {
-            let pace = harness.log.pace
-            return pace.wantsProbe(every: .seconds(5), at: pace.endedAt + .milliseconds(100))
+            let writeLatency = harness.log.writeLatency
+            return writeLatency.wantsProbe(
+                every: .seconds(5), at: writeLatency.endedAt + .milliseconds(100))
         }
         probe(harness.log)
         #expect(!wantsProbe())
@@ -112,12 +113,12 @@ import Testing
         armed.report(.success(1))
         harness.log.probe()
         try began.wait(for: 1)
-        let startedAt = try #require(harness.log.pace.startedAt)
-        let pace = harness.log.pace
-        #expect(pace.delay(at: startedAt + .seconds(7)) == .seconds(7))
+        let startedAt = try #require(harness.log.writeLatency.startedAt)
+        let writeLatency = harness.log.writeLatency
+        #expect(writeLatency.delay(at: startedAt + .seconds(7)) == .seconds(7))
         gate.report(.success(1))
-        while harness.log.pace.startedAt != nil { sched_yield() }
-        let ended = harness.log.pace
+        while harness.log.writeLatency.startedAt != nil { sched_yield() }
+        let ended = harness.log.writeLatency
         #expect(ended.delay(at: startedAt + .seconds(70)) == ended.newest)
         harness.log.close()
     }

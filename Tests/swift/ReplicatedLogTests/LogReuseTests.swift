@@ -78,10 +78,10 @@ import Testing
     }
 
     /// The disk has kept what a place held before: a whole batch of a former segment.
-    private func loseWrite(ofBatch place: Int, in directory: TemporaryDirectory) throws {
+    private func loseWrite(ofBatch index: Int, in directory: TemporaryDirectory) throws {
         let name = directory.segments[0]
         var bytes = directory.read(name)
-        let (offset, stale) = (512 + place * 1_024, 512 + 8 * 1_024)
+        let (offset, stale) = (512 + index * 1_024, 512 + 8 * 1_024)
         let isBatch = bytes.withUnsafeBytes { BatchHeader($0, at: stale) != nil }
         try #require(isBatch)
         bytes[offset..<offset + 1_024] = bytes[stale..<stale + 1_024]

@@ -83,29 +83,29 @@ import Testing
         for name in [names[0], names[1], names[names.count - 1]] {
             let path = directory.path + "/" + name
             let original = try Data(contentsOf: URL(filePath: path))
-            let places =
+            let indexes =
                 Array(0..<LogFormat.segmentHeaderBytes)
                 + Array(LogFormat.alignment..<LogFormat.alignment + LogFormat.batchHeaderBytes)
                 + Array(
                     stride(from: LogFormat.alignment + 100, to: LogFormat.alignment + 600, by: 37))
-            for place in places {
+            for index in indexes {
                 // In place: the file that is being written stays the same file.
-                try overwrite(path, place, original[place] ^ 0x20)
-                let error = #expect(throws: DatabaseError.self, "\(name): byte \(place)") {
+                try overwrite(path, index, original[index] ^ 0x20)
+                let error = #expect(throws: DatabaseError.self, "\(name): byte \(index)") {
                     _ = try scrub(harness.log)
                 }
                 #expect(error?.fault == .damaged, "\(String(describing: error))")
                 #expect(error?.message.contains(path) == true, "\(String(describing: error))")
-                try overwrite(path, place, original[place])
+                try overwrite(path, index, original[index])
             }
         }
         #expect(try scrub(harness.log).ends)
         harness.log.close()
     }
 
-    private func overwrite(_ path: String, _ place: Int, _ byte: UInt8) throws {
+    private func overwrite(_ path: String, _ index: Int, _ byte: UInt8) throws {
         let file = try FileHandle(forUpdating: URL(filePath: path))
-        try file.seek(toOffset: UInt64(place))
+        try file.seek(toOffset: UInt64(index))
         try file.write(contentsOf: Data([byte]))
         try file.close()
     }

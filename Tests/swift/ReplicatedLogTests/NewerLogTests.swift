@@ -51,9 +51,9 @@ import Testing
     }
 
     @Test(arguments: [0, 1])
-    func aLaterVersionOfASegmentIsRefusedByName(place: Int) throws {
+    func aLaterVersionOfASegmentIsRefusedByName(index: Int) throws {
         let directory = try log()
-        let segment = directory.segments[place]
+        let segment = directory.segments[index]
         write(LogFormat.version + 1, to: segment, at: 4, sealing: 0..<32, in: directory)
         let before = directory.files.map { directory.read($0) }
         let error = refusal(directory)
@@ -117,16 +117,16 @@ import Testing
         let harness = try LogHarness(directory)
         harness.create(1)
         try harness.sync()
-        let before = harness.log.pace.endedAt
+        let before = harness.log.writeLatency.endedAt
         harness.log.probe()
-        while harness.log.pace.endedAt == before { sched_yield() }
+        while harness.log.writeLatency.endedAt == before { sched_yield() }
         harness.log.close()
         let segment = directory.segments[0]
         let bytes = directory.read(segment)
         let probe = try #require(
             stride(from: LogFormat.alignment, to: bytes.count, by: LogFormat.alignment).first {
-                let place = $0
-                return bytes.withUnsafeBytes { BatchHeader($0, at: place) }?.flags
+                let index = $0
+                return bytes.withUnsafeBytes { BatchHeader($0, at: index) }?.flags
                     == BatchHeader.isProbe
             })
         let next = probe + LogFormat.alignment

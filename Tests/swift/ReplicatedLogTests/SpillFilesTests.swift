@@ -42,9 +42,9 @@ struct SpillFilesTests {
         try files.write(
             Array(all[7...]), to: segment(through: 30), extending: segment(through: 17), of: owner)
         #expect(files.list()[owner]?.map(\.last) == [segment(through: 30).last])
-        for place in [0, 2, 3, 6, 7, 19] {
+        for index in [0, 2, 3, 6, 7, 19] {
             #expect(
-                load(UInt64(11 + place), through: 30, count: 2) == Array(all[place...].prefix(2)))
+                load(UInt64(11 + index), through: 30, count: 2) == Array(all[index...].prefix(2)))
         }
         #expect(load(11, through: 30, bytes: 200_000)?.count == 4)
         #expect(load(11, through: 30, bytes: 1)?.count == 1)
@@ -54,10 +54,10 @@ struct SpillFilesTests {
         try files.write(made(11...13), to: segment(through: 13), extending: nil, of: owner)
         let name = "4-9-10-1-13-2.entries"
         let whole = directory.read(name)
-        for place in whole.indices {
+        for index in whole.indices {
             var changed = whole
-            changed[place] ^= 0x40
-            for content in [changed, Bytes(whole[..<place])] {
+            changed[index] ^= 0x40
+            for content in [changed, Bytes(whole[..<index])] {
                 directory.write(name, content)
                 #expect(load(11, through: 13) == nil)
             }

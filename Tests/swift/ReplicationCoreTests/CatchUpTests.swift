@@ -100,7 +100,7 @@ private final class Group {
                 queue.append((id, .applied(last.index)))
             }
             for task in effects.spills {
-                if let answer = host.perform(task) { queue.append((id, .spill(answer))) }
+                if let response = host.perform(task) { queue.append((id, .spill(response))) }
             }
             snapshots += effects.snapshotsNeeded
         }

@@ -495,12 +495,12 @@ struct ReplicaTests {
     @Test func onlyALeaderThatMayServeReadsReturnsStamps() {
         var leader = Driven()
         leader.lead()
-        func answer(_ stamp: UInt64?) -> Message {
+        func respond(_ stamp: UInt64?) -> Message {
             .heartbeatResponse(
                 term: leader.replica.term, accepted: true, sentAt: start, round: 0,
                 match: LogIndex(1), stamp: stamp)
         }
-        leader.receive(answer(7))
+        leader.receive(respond(7))
         leader.now = start + .milliseconds(50)
         leader.step(.tick)
         #expect(leader.returnedStamps == [7, nil], "the other follower has said nothing")
@@ -514,7 +514,7 @@ struct ReplicaTests {
     }
 
     /// Its disk is full.
-    @Test func aFollowerThatAnswersAndTakesNothingIsAStraggler() {
+    @Test func aFollowerThatResponsesAndTakesNothingIsAStraggler() {
         var leader = Driven()
         leader.lead()
         leader.step(.propose([[1]]))

@@ -25,8 +25,8 @@ struct ScriptTests {
         } else if actual != expected {
             let old = expected.split(separator: "\n", omittingEmptySubsequences: false)
             let new = actual.split(separator: "\n", omittingEmptySubsequences: false)
-            let place = zip(old, new).enumerated().first { $1.0 != $1.1 }?.offset
-            let line = place ?? min(old.count, new.count)
+            let index = zip(old, new).enumerated().first { $1.0 != $1.1 }?.offset
+            let line = index ?? min(old.count, new.count)
             Issue.record(
                 """
                 \(name):\(line + 1): expected "\(line < old.count ? old[line] : "(end)")", \

@@ -33,7 +33,7 @@ final class ScriptedCluster {
         isQuiet = words.last == "quietly"
         if isQuiet { words.removeLast() }
         let command = words.removeFirst()
-        func number(_ place: Int) -> UInt32 { UInt32(words[place])! }
+        func number(_ position: Int) -> UInt32 { UInt32(words[position])! }
         switch command {
         case "cluster": build(voters: ids(words[0]))
         case "new": add(number(0), membership: .empty)

@@ -13,7 +13,7 @@ extension Archive {
             id: TableID(7), name: "t", partitioning: .hash(virtualRanges: 1), engine: .lsm,
             replicas: 3, state: .active, quorum: QuorumPolicy())
         let owners = [ReplicaID(1), ReplicaID(2), ReplicaID(3)]
-        let placement = QuorumPlacement(epoch: Epoch(1), owners: owners, substitutes: [])
+        let placement = QuorumPlacement(epoch: Epoch(1), owners: owners, hintReplicas: [])
         let kinds: [RangeEvent.Kind] = [
             .created(table.partitioning), .placed(Ownership(placement, QuorumPolicy())),
         ]

@@ -8,14 +8,16 @@ import ShardCore
 import Testing
 
 @Suite struct QuorumRestoreTests {
-    private func plan(at moment: Sequencer?) throws -> RestoreRequest {
-        try RestoreInquiry(table: "t", moment: moment, name: "old", cluster: 5, groups: 1)
-            .plan(in: .quorumTable(backedUpUntil: [90, 70, 30]))
+    private func plan(at recoveryPoint: Sequencer?) throws -> RestoreRequest {
+        try RestoreInquiry(
+            table: "t", recoveryPoint: recoveryPoint, name: "old", cluster: 5, groups: 1
+        )
+        .plan(in: .quorumTable(backedUpUntil: [90, 70, 30]))
     }
 
     @Test func theLatestRecoveryPointNeedsAReadQuorum() throws {
         let latest = try plan(at: nil)
-        #expect(latest.moments == [Sequencer(endOf: 70)] && latest.hasEveryWrite)
+        #expect(latest.recoveryPoints == [Sequencer(endOf: 70)] && latest.hasEveryWrite)
         let later = #expect(throws: DatabaseError.self) { try plan(at: Sequencer(endOf: 71)) }
         #expect(later?.code == .unavailable)
     }

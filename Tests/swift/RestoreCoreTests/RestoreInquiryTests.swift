@@ -44,16 +44,17 @@ import Testing
     }
 
     private static func inquiry(
-        _ moment: Sequencer?, of table: String = "t", keys: KeyRange = .all
+        _ recoveryPoint: Sequencer?, of table: String = "t", keys: KeyRange = .all
     ) -> RestoreInquiry {
         RestoreInquiry(
-            table: table, moment: moment, name: "old", keys: keys, cluster: 5, groups: 2)
+            table: table, recoveryPoint: recoveryPoint, name: "old", keys: keys, cluster: 5,
+            groups: 2)
     }
 
     @Test func oneMomentOfAllKeys() throws {
         let request = try Self.inquiry(Self.at(40)).plan(in: Self.archive)
         #expect(request.source.id == TableID(7) && request.source.engine == .btree)
-        #expect(request.records.moment == Self.at(40) && request.moments.isEmpty)
+        #expect(request.records.recoveryPoint == Self.at(40) && request.recoveryPoints.isEmpty)
         #expect(request.bytes == 200)
     }
 
@@ -61,7 +62,7 @@ import Testing
     @Test func theNewestThatEachGroupHas() throws {
         let request = try Self.inquiry(nil).plan(in: Self.archive)
         #expect(request.cuts == [Bytes("m".utf8)])
-        #expect(request.moments == [Self.at(90), Self.at(50)])
+        #expect(request.recoveryPoints == [Self.at(90), Self.at(50)])
         let all = RestoreInquiry.all(
             from: RestoreSource(cluster: 5), RestoreAssessment(Self.archive, at: nil), at: nil,
             groups: 2)
@@ -93,7 +94,7 @@ import Testing
         var archive = Self.archive
         for index in archive.pages.indices { archive.pages[index].bytes = 1 << 30 }
         var keyspace = Self.inquiry(Self.at(40))
-        keyspace.name = Table.ofNames
+        keyspace.name = Table.keyspace
         #expect(try keyspace.plan(in: archive).cuts.count == 1)
         archive.pages[1].header.group = GroupID(1)
         #expect(try keyspace.plan(in: archive).cuts.isEmpty)
@@ -118,7 +119,7 @@ import Testing
         }
         let named = Sequencer(endOf: 6_999_999)
         #expect(refusal?.message.hasSuffix("it can be restored at \(named.utc)") == true)
-        #expect(try Self.inquiry(named).plan(in: archive).records.moment == named)
+        #expect(try Self.inquiry(named).plan(in: archive).records.recoveryPoint == named)
     }
 
     @Test func refusalsSayWhatIsMissing() {

@@ -36,11 +36,11 @@ import Testing
                 records: 5, digest: 1)
             archive.pages.append(StoredPage(name: "p\(number)", bytes: 100, header: header))
         }
-        archive.sets = marks.enumerated().map { place, mark in
+        archive.sets = marks.enumerated().map { index, mark in
             let run = GroupRun(
-                group: GroupID(UInt32(place + 1)), before: position(10), through: LogIndex(90),
+                group: GroupID(UInt32(index + 1)), before: position(10), through: LogIndex(90),
                 mark: at(mark))
-            return ChangeSet(name: "c\(place)", runs: [run], parts: [])
+            return ChangeSet(name: "c\(index)", runs: [run], parts: [])
         }
         let table = Table(
             id: TableID(7), name: "t", partitioning: .range, engine: .lsm, replicas: 3,
@@ -49,9 +49,11 @@ import Testing
         return archive
     }
 
-    private static func inquiry(_ moment: Sequencer?, clock: UInt64? = nil) -> RestoreInquiry {
+    private static func inquiry(_ recoveryPoint: Sequencer?, clock: UInt64? = nil) -> RestoreInquiry
+    {
         RestoreInquiry(
-            table: "t", moment: moment, name: "old", cluster: 5, groups: 2, clock: clock)
+            table: "t", recoveryPoint: recoveryPoint, name: "old", cluster: 5, groups: 2,
+            clock: clock)
     }
 
     /// A table begins with 4,096 shards at most, and this one would need more.
@@ -59,8 +61,8 @@ import Testing
         let archive = Self.archive(shards: 5_000, marks: [90 * Self.second, 89 * Self.second])
         let request = try Self.inquiry(nil).plan(in: archive)
         #expect(request.cuts.count < Limits.initialShardsMax)
-        #expect(request.moments.count == request.cuts.count + 1)
-        #expect(request.moments.allSatisfy { $0 == Self.at(89 * Self.second) })
+        #expect(request.recoveryPoints.count == request.cuts.count + 1)
+        #expect(request.recoveryPoints.allSatisfy { $0 == Self.at(89 * Self.second) })
     }
 
     /// Nobody is to lose more than that without a word.
@@ -84,15 +86,15 @@ import Testing
     }
 
     @Test func aTimeThatWouldLeaveOutNewerWritesIsRefused() throws {
-        let (moment, clock) = (Self.at(58 * Self.second), 60 * Self.second)
+        let (recoveryPoint, clock) = (Self.at(58 * Self.second), 60 * Self.second)
         let error = #expect(throws: DatabaseError.self) {
-            try Self.inquiry(moment, clock: clock).plan(in: Self.ahead)
+            try Self.inquiry(recoveryPoint, clock: clock).plan(in: Self.ahead)
         }
         #expect(error?.code == .refused && error?.message.contains("ahead of the clock") == true)
         // Before that everything was dated right.
         _ = try Self.inquiry(Self.at(49 * Self.second), clock: clock).plan(in: Self.ahead)
         // A sequencer says what is meant, and the clock gets there.
-        _ = try Self.inquiry(moment).plan(in: Self.ahead)
+        _ = try Self.inquiry(recoveryPoint).plan(in: Self.ahead)
         _ = try Self.inquiry(Self.at(300 * Self.second), clock: 301 * Self.second).plan(
             in: Self.ahead)
     }

@@ -38,18 +38,19 @@ import Testing
         var response = ByteWriter()
         response.write(list: values) { writer, value in
             Bytes(value.utf8).withUnsafeBytes {
-                TransactionAnswer(found: true, sequencer: .zero, payload: $0).encode(into: &writer)
+                TransactionResponse(found: true, sequencer: .zero, payload: $0).encode(
+                    into: &writer)
             }
         }
         response.bytes.withUnsafeBytes { block.commit(part, $0) }
     }
 
     private func values(_ block: DividedBlock) -> [String] {
-        block.withAnswers { $0.map { text($0.answer.payload) } }
+        block.withResponses { $0.map { text($0.answer.payload) } }
     }
 
     private func errors(_ block: DividedBlock) -> [ErrorCode?] {
-        block.withAnswers { $0.map { $0.answer.error } }
+        block.withResponses { $0.map { $0.answer.error } }
     }
 
     @Test func onlyUnwatchedBlocksOnTablesWithTheOptionAreDivisible() {

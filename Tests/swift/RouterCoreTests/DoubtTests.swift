@@ -321,18 +321,18 @@ private struct LeadershipModel {
     private func slot(of operation: SeenOperation) -> UInt32 { slots[Int(operation.value)!] }
 
     /// Applies all committed entries at a node. Those that it inherited as a leader it can tell of.
-    private mutating func apply(at place: Int) {
-        while nodes[place].applied < committed.count {
-            let entry = committed[nodes[place].applied]
+    private mutating func apply(at index: Int) {
+        while nodes[index].applied < committed.count {
+            let entry = committed[nodes[index].applied]
             let key = entry.request.operation.key
-            let previous = committed[..<nodes[place].applied].last {
+            let previous = committed[..<nodes[index].applied].last {
                 $0.request.operation.key == key
             }
-            nodes[place].applied += 1
+            nodes[index].applied += 1
             let number = entry.request.operation.number!
-            nodes[place].settled.record(number)
-            if nodes[place].leads > entry.term {
-                nodes[place].settled.record(
+            nodes[index].settled.record(number)
+            if nodes[index].leads > entry.term {
+                nodes[index].settled.record(
                     SettledWrites.Outcome(
                         error: nil, found: true, sequencer: .zero,
                         previous: SettledWrites.PreviousRecord(
@@ -355,26 +355,26 @@ private struct LeadershipModel {
     }
 
     /// A node reads one request.
-    private mutating func read(at place: Int) {
-        guard !nodes[place].isFrozen, !nodes[place].inbox.isEmpty else { return }
-        let request = nodes[place].inbox.removeFirst()
+    private mutating func read(at index: Int) {
+        guard !nodes[index].isFrozen, !nodes[index].inbox.isEmpty else { return }
+        let request = nodes[index].inbox.removeFirst()
         let operation = request.operation
-        let leads = nodes[place].leads
+        let leads = nodes[index].leads
         if !operation.code.isWrite {
             // Under its lease: none other leads yet.
-            guard leads == term, nodes[place].tail.isEmpty else {
-                return answer(request, at: place, leads == term ? .unavailable : .notLeader)
+            guard leads == term, nodes[index].tail.isEmpty else {
+                return answer(request, at: index, leads == term ? .unavailable : .notLeader)
             }
             let seen = records[operation.key]?.last ?? 0
-            if let slot = answer(request, at: place) { saw[slot] = (operation.key, seen) }
+            if let slot = answer(request, at: index) { saw[slot] = (operation.key, seen) }
             return
         }
         guard let number = operation.number, leads > 0, number.isFor(Term(leads)) else {
-            return answer(request, at: place, .notLeader)
+            return answer(request, at: index, .notLeader)
         }
-        nodes[place].tail.append(Entry(request: request, term: leads))
+        nodes[index].tail.append(Entry(request: request, term: leads))
         if tellsAlone, leads == term, operation.code == .put, random.chance(1, in: 2),
-            nodes[place].connection == request.connection,
+            nodes[index].connection == request.connection,
             let slot = fixture.answer(operation, holders: .leader).slot
         {
             end(slot, .told)
@@ -382,14 +382,14 @@ private struct LeadershipModel {
         }
     }
 
-    private mutating func answer(_ request: Request, at place: Int, _ error: ErrorCode) {
-        guard nodes[place].connection == request.connection else { return }
+    private mutating func answer(_ request: Request, at index: Int, _ error: ErrorCode) {
+        guard nodes[index].connection == request.connection else { return }
         fixture.answer(request.operation, error, hint: (Term(0), .none))
     }
 
     /// The slot that hears of it, if one does.
-    private mutating func answer(_ request: Request, at place: Int) -> UInt32? {
-        guard nodes[place].connection == request.connection,
+    private mutating func answer(_ request: Request, at index: Int) -> UInt32? {
+        guard nodes[index].connection == request.connection,
             let slot = fixture.answer(request.operation).slot
         else { return nil }
         end(slot, .done)
@@ -397,19 +397,19 @@ private struct LeadershipModel {
     }
 
     /// The leader's oldest entry is committed, if it still leads.
-    private mutating func advance(_ place: Int) {
-        guard !nodes[place].isFrozen, nodes[place].leads > 0, !nodes[place].tail.isEmpty else {
+    private mutating func advance(_ index: Int) {
+        guard !nodes[index].isFrozen, nodes[index].leads > 0, !nodes[index].tail.isEmpty else {
             return
         }
-        let entry = nodes[place].tail.removeFirst()
-        guard nodes[place].leads == term else {
-            return answer(entry.request, at: place, .notLeader)
+        let entry = nodes[index].tail.removeFirst()
+        guard nodes[index].leads == term else {
+            return answer(entry.request, at: index, .notLeader)
         }
         commit(entry)
-        apply(at: place)
+        apply(at: index)
         // Now and then the leader dies before the answer leaves it.
-        if random.chance(1, in: 8) { disconnect(place) }
-        _ = answer(entry.request, at: place)
+        if random.chance(1, in: 8) { disconnect(index) }
+        _ = answer(entry.request, at: index)
     }
 
     /// Another node is elected, with what the last leader had sent to it of its log.
@@ -434,24 +434,24 @@ private struct LeadershipModel {
     }
 
     private mutating func announce() {
-        let place = nodes.firstIndex { $0.leads == term }!
-        guard !nodes[place].isFrozen, nodes[place].connection > 0 else { return }
-        fixture.announce(1, node: UInt32(place + 1), term: term)
+        let index = nodes.firstIndex { $0.leads == term }!
+        guard !nodes[index].isFrozen, nodes[index].connection > 0 else { return }
+        fixture.announce(1, node: UInt32(index + 1), term: term)
     }
 
-    private mutating func disconnect(_ place: Int) {
-        guard nodes[place].connection > 0 else { return }
-        nodes[place].connection = 0
-        nodes[place].inquiries = []
+    private mutating func disconnect(_ index: Int) {
+        guard nodes[index].connection > 0 else { return }
+        nodes[index].connection = 0
+        nodes[index].inquiries = []
         fixture.router.nodeDidClose(
-            NodeID(UInt32(place + 1)), now: fixture.now, into: &fixture.effects)
+            NodeID(UInt32(index + 1)), now: fixture.now, into: &fixture.effects)
     }
 
-    private mutating func answerInquiries(at place: Int) {
-        guard !nodes[place].isFrozen, !nodes[place].inquiries.isEmpty else { return }
-        let inquiry = nodes[place].inquiries.removeFirst()
-        guard Term(nodes[place].leads) == inquiry.term, nodes[place].connection > 0 else { return }
-        let fates = nodes[place].settled.fates(of: inquiry)
+    private mutating func answerInquiries(at index: Int) {
+        guard !nodes[index].isFrozen, !nodes[index].inquiries.isEmpty else { return }
+        let inquiry = nodes[index].inquiries.removeFirst()
+        guard Term(nodes[index].leads) == inquiry.term, nodes[index].connection > 0 else { return }
+        let fates = nodes[index].settled.fates(of: inquiry)
         let errors = fates.map { fate -> ErrorCode? in
             switch fate {
             case .never: .unavailable
@@ -459,7 +459,7 @@ private struct LeadershipModel {
             case .ended: nil
             }
         }
-        let node = NodeID(UInt32(place + 1))
+        let node = NodeID(UInt32(index + 1))
         let verdicts = fixture.answer(inquiry, from: node, errors, hasPrevious: true)
         for (verdict, (write, fate)) in zip(verdicts, zip(inquiry.writes, fates)) {
             if let slot = verdict.write.slot { end(slot, .done) }
@@ -476,23 +476,23 @@ private struct LeadershipModel {
     }
 
     mutating func step() {
-        let place = Int(random.below(3))
+        let index = Int(random.below(3))
         switch random.below(100) {
         case 0..<25: submit()
-        case 25..<50: read(at: place)
-        case 50..<80: advance(place)
-        case 80..<87: answerInquiries(at: place)
-        case 87: apply(at: place)
-        case 88: nodes[place].isFrozen.toggle()
+        case 25..<50: read(at: index)
+        case 50..<80: advance(index)
+        case 80..<87: answerInquiries(at: index)
+        case 87: apply(at: index)
+        case 88: nodes[index].isFrozen.toggle()
         case 89:
-            if nodes[place].connection > 0 {
-                disconnect(place)
+            if nodes[index].connection > 0 {
+                disconnect(index)
             } else {
                 // What the old connection had brought may still be read.
                 connections += 1
-                nodes[place].connection = connections
+                nodes[index].connection = connections
                 fixture.router.nodeDidOpen(
-                    NodeID(UInt32(place + 1)), now: fixture.now, into: &fixture.effects)
+                    NodeID(UInt32(index + 1)), now: fixture.now, into: &fixture.effects)
             }
         case 90, 91: elect()
         case 92..<95: announce()
@@ -503,9 +503,9 @@ private struct LeadershipModel {
 
     private mutating func deliver() {
         for operation in fixture.flush() {
-            let place = Int(operation.node.rawValue) - 1
-            nodes[place].inbox.append(
-                Request(operation: operation, connection: nodes[place].connection))
+            let index = Int(operation.node.rawValue) - 1
+            nodes[index].inbox.append(
+                Request(operation: operation, connection: nodes[index].connection))
         }
         for (node, inquiry) in fixture.takeInquiries() {
             nodes[Int(node.rawValue) - 1].inquiries.append(inquiry)

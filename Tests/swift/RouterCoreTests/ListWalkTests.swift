@@ -49,11 +49,11 @@ import Testing
                     KeyRange(start: $0, end: $1)
                 }
             }
-            for (place, range) in ranges.enumerated() {
+            for (index, range) in ranges.enumerated() {
                 changes.append(
                     .shard(
                         Shard(
-                            id: ShardID(UInt32(revision) * 1_000 + UInt32(place)),
+                            id: ShardID(UInt32(revision) * 1_000 + UInt32(index)),
                             table: TableID(1), range: range,
                             group: GroupID(UInt32(1 + random.below(3))),
                             epoch: Epoch(UInt32(revision)), state: .active)))

@@ -23,8 +23,8 @@ import ValueCore
 
     func map(_ names: [String]) -> ClusterMap {
         var changes: [MapChange] = []
-        for (place, name) in names.enumerated() {
-            let id = UInt32(place + 1)
+        for (index, name) in names.enumerated() {
+            let id = UInt32(index + 1)
             changes += [
                 .table(
                     Table(

@@ -7,7 +7,7 @@ import ShardCore
 
 /// Tables are numbered from 1. Shard `10 * table + n` is the table's shard `n`, counted from 0.
 struct PlanFixture {
-    var tables = ["a", "b", "c", Table.ofNames].enumerated().map { index, name in
+    var tables = ["a", "b", "c", Table.keyspace].enumerated().map { index, name in
         Table(
             id: TableID(UInt32(index + 1)), name: name, partitioning: .range, engine: .lsm,
             replicas: 3, state: .active)

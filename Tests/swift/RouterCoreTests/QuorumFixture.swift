@@ -14,7 +14,7 @@ struct QuorumFixture {
     var map = ClusterMap()
     var now = Instant(nanoseconds: 1_000_000_000)
     var placement: QuorumPlacement
-    let terms: QuorumPolicy
+    let policy: QuorumPolicy
     /// By shard and replica.
     private var replicas: [ShardID: [ReplicaID: QuorumReplica]] = [:]
     private var records: [ShardID: [ReplicaID: [Bytes: QuorumRecord]]] = [:]
@@ -30,10 +30,10 @@ struct QuorumFixture {
     static let group = GroupID(1)
     static let shards = [ShardID(1), ShardID(2)]
 
-    init(_ terms: QuorumPolicy = QuorumPolicy(), hasNumber: Bool = true) {
-        self.terms = terms
+    init(_ policy: QuorumPolicy = QuorumPolicy(), hasNumber: Bool = true) {
+        self.policy = policy
         placement = QuorumPlacement(
-            epoch: Epoch(1), owners: (1...3).map { ReplicaID($0) }, substitutes: [ReplicaID(4)])
+            epoch: Epoch(1), owners: (1...3).map { ReplicaID($0) }, hintReplicas: [ReplicaID(4)])
         for shard in Self.shards {
             for replica in (1...5 as ClosedRange<UInt32>).map({ ReplicaID($0) }) {
                 replicas[shard, default: [:]][replica] = QuorumReplica(
@@ -48,19 +48,20 @@ struct QuorumFixture {
 
     private func fullMap() -> MapUpdate {
         var changes: [MapChange] = []
-        var places: [Placement] = []
+        var placements: [Placement] = []
         for node in 1...5 as ClosedRange<UInt32> {
             changes.append(
                 .node(
                     Node(
                         id: NodeID(node), name: "node-\(node)", rpcAddress: "host:\(node)",
                         adminAddress: "", zone: "", isSpare: false, diskCount: 1)))
-            places.append(Placement(replica: ReplicaID(node), node: NodeID(node), disk: 0))
+            placements.append(Placement(replica: ReplicaID(node), node: NodeID(node), disk: 0))
         }
         changes.append(
             .group(
                 Group(
-                    id: Self.group, engine: .lsm, placements: places, state: .active, isLed: false))
+                    id: Self.group, engine: .lsm, placements: placements, state: .active,
+                    isRaftGroup: false))
         )
         let partitioning = Partitioning.hash(virtualRanges: 2)
         changes.append(
@@ -68,13 +69,13 @@ struct QuorumFixture {
                 Table(
                     id: TableID(1), name: "t", partitioning: partitioning, engine: .lsm,
                     replicas: 3,
-                    state: .active, quorum: terms)))
-        for (place, shard) in Self.shards.enumerated() {
+                    state: .active, quorum: policy)))
+        for (index, shard) in Self.shards.enumerated() {
             changes.append(
                 .shard(
                     Shard(
                         id: shard, table: TableID(1),
-                        range: partitioning.routedRange(ofVirtualRange: UInt16(place)),
+                        range: partitioning.routedRange(ofVirtualRange: UInt16(index)),
                         group: Self.group, epoch: Epoch(1), state: .active)))
             changes.append(.owners(shard, placement))
         }
@@ -160,20 +161,20 @@ struct QuorumFixture {
             for (node, request) in requests {
                 seen.append(request)
                 guard !frozen.contains(node) else { continue }
-                let answer = answer(request)
+                let response = answer(request)
                 router.receive(
-                    answer, from: node, wallClock: now.nanoseconds, now: now, map, into: &effects)
+                    response, from: node, wallClock: now.nanoseconds, now: now, map, into: &effects)
             }
         }
     }
 
-    private mutating func answer(_ request: QuorumRequest) -> QuorumAnswer {
+    private mutating func answer(_ request: QuorumRequest) -> QuorumReply {
         let replica = replicas[request.shard]![request.replica]!
         let held = records[request.shard, default: [:]][request.replica, default: [:]]
-        var content = QuorumAnswer.Content.key(.notTaken)
+        var content = QuorumReply.Content.key(.notTaken)
         switch request.content {
         case .key(let key, let question):
-            let (reply, record) = replica.answer(
+            let (reply, record) = replica.response(
                 question, epoch: request.epoch, held: held[key], wallClock: now.nanoseconds)
             records[request.shard, default: [:]][request.replica, default: [:]][key] = record
             content = .key(reply)
@@ -187,7 +188,7 @@ struct QuorumFixture {
                 ))
         default: break
         }
-        return QuorumAnswer(number: request.number, epoch: replica.epoch, content: content)
+        return QuorumReply(number: request.number, epoch: replica.epoch, content: content)
     }
 
     mutating func wait(_ time: Nanoseconds) {

@@ -222,12 +222,12 @@ import Testing
         let asked = other.effects.requests
         other.effects.requests = []
         for (node, request) in asked {
-            let answer = QuorumAnswer(
+            let response = QuorumReply(
                 number: request.number, epoch: Epoch(1),
                 content: .key(
                     .holding(Holding(record: nil, floor: .zero), sealed: .zero, isBare: true)))
             other.router.receive(
-                answer, from: node, wallClock: 1, now: other.now, other.map, into: &other.effects)
+                response, from: node, wallClock: 1, now: other.now, other.map, into: &other.effects)
         }
         other.frozen = Set((1...4).map { NodeID($0) })
         for _ in 0..<52 { other.wait(.milliseconds(100)) }
@@ -287,9 +287,9 @@ import Testing
     @Test func listsAreMergedOverRangesAndOwners() {
         var fixture = QuorumFixture()
         let keys = (0..<200).map { "key \(1_000 + $0)" }
-        for (place, key) in keys.enumerated() {
+        for (index, key) in keys.enumerated() {
             // Each is on two or three owners.
-            let away = UInt32(place % 3 + 1)
+            let away = UInt32(index % 3 + 1)
             fixture.close(away)
             _ = fixture.write(key, key)
             fixture.router.nodeDidOpen(NodeID(away))

@@ -240,13 +240,13 @@ import Testing
 
     @Test(
         arguments: [nil, .conditionFailed, .wrongKind, .invalidRequest, .tooLarge] as [ErrorCode?])
-    func aRefusedWriteThatWasOvertakenIsNotApplied(by answer: ErrorCode?) {
+    func aRefusedWriteThatWasOvertakenIsNotApplied(by response: ErrorCode?) {
         var fixture = RouterFixture()
         let first = fixture.submit(.put, "a", "1")
         let second = fixture.submit(.put, "a", "2")
         let seen = fixture.flush()
         fixture.answer(seen[0], .unavailable)
-        #expect(fixture.answer(seen[1], answer).slot == second)
+        #expect(fixture.answer(seen[1], response).slot == second)
         #expect(fixture.takeFailures() == [first: .unavailable])
         fixture.wait(.seconds(1))
         #expect(fixture.flush().isEmpty)
@@ -536,8 +536,8 @@ import Testing
             case 4...6 where !atNodes.isEmpty:
                 // In order per node, as a connection delivers them.
                 let node = atNodes[Int(random.below(UInt64(atNodes.count)))].node
-                let place = atNodes.firstIndex { $0.node == node }!
-                let operation = atNodes.remove(at: place)
+                let index = atNodes.firstIndex { $0.node == node }!
+                let operation = atNodes.remove(at: index)
                 if random.chance(1, in: 4) {
                     let next = NodeID(UInt32(1 + random.below(3)))
                     fixture.answer(operation, .notLeader, hint: (Term(term), next))

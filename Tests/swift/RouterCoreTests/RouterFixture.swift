@@ -58,12 +58,12 @@ struct RouterFixture {
                     id: TableID(1), name: "t", partitioning: .range, engine: .lsm, replicas: 3,
                     state: .active)))
         let ranges = [KeyRange(start: [], end: [0x6D]), KeyRange(start: [0x6D], end: nil)]
-        for (place, range) in ranges.enumerated() {
+        for (index, range) in ranges.enumerated() {
             changes.append(
                 .shard(
                     Shard(
-                        id: ShardID(UInt32(place + 1)), table: TableID(1), range: range,
-                        group: GroupID(UInt32(place + 1)), epoch: Epoch(epoch), state: .active)))
+                        id: ShardID(UInt32(index + 1)), table: TableID(1), range: range,
+                        group: GroupID(UInt32(index + 1)), epoch: Epoch(epoch), state: .active)))
         }
         return MapUpdate(isFull: true, from: .none, to: Revision(revision), changes: changes)
     }

@@ -48,7 +48,7 @@ import Testing
         }
 
         func answer(_ query: ListWalk.Query) -> (records: [ListedRecord], hasMore: Bool) {
-            var start = place(of: query.from)
+            var start = position(of: query.from)
             if query.isFromExclusive, start < keys.count, keys[start] == query.from { start += 1 }
             let found = keys[start...].prefix(query.limit)
             return (
@@ -58,12 +58,12 @@ import Testing
         }
 
         mutating func insert(_ key: Bytes) {
-            let place = place(of: key)
-            if place == keys.count || keys[place] != key { keys.insert(key, at: place) }
+            let index = position(of: key)
+            if index == keys.count || keys[index] != key { keys.insert(key, at: index) }
         }
 
         /// Of the first key that is not below `key`.
-        private func place(of key: Bytes) -> Int {
+        private func position(of key: Bytes) -> Int {
             var low = 0
             var high = keys.count
             while low < high {
@@ -142,10 +142,10 @@ import Testing
             changes += 1
             guard changes < 200 else { return }
             // Whole neighbourhoods go, so that what was first of its kind changes.
-            let place = Int(random.below(UInt64(max(1, world.keys.count))))
-            let end = min(world.keys.count, place + Int(random.below(12)))
+            let index = Int(random.below(UInt64(max(1, world.keys.count))))
+            let end = min(world.keys.count, index + Int(random.below(12)))
             world.keys.replaceSubrange(
-                place..<end, with: world.keys[place..<end].filter { staying.contains($0) })
+                index..<end, with: world.keys[index..<end].filter { staying.contains($0) })
             for _ in 0..<random.below(5) {
                 world.insert(Keys.allCases[Int(random.below(8))].make(&random))
             }

@@ -9,7 +9,7 @@ import Testing
 @testable import RouterRuntime
 
 @Suite struct AccessPolicyTests {
-    private let signer = Signer(seal: Bytes(repeating: 3, count: 32), number: 1)
+    private let signer = Signer(rootSecret: Bytes(repeating: 3, count: 32), number: 1)
     private let rules = [AccessRule(GlobPattern(Bytes("app:*".utf8)), [.read, .write])]
 
     private func state(_ mode: SecurityMode, _ users: [User]) -> SecurityState {
@@ -135,7 +135,7 @@ import Testing
         #expect(throws: DatabaseError.self) { try AccessPolicy(later).account(of: app) }
         // Another authority took the place of that which has signed it.
         later = state(.require, users)
-        let next = Signer(seal: Bytes(repeating: 3, count: 32), number: 2)
+        let next = Signer(rootSecret: Bytes(repeating: 3, count: 32), number: 2)
         later.authorities = [
             CertificateAuthority(number: 2, .signing, certificate: next.certificate.der)
         ]

@@ -65,7 +65,7 @@ import Testing
 
     @Test func guessesWaitAndOthersDoNot() {
         var order: [String] = []
-        func note(_ name: String, _ password: String, from host: String) {
+        func record(_ name: String, _ password: String, from host: String) {
             answers.wanted += 1
             _ = checks.check(
                 Bytes(password.utf8), .texts([Bytes("right".utf8)]),
@@ -77,9 +77,9 @@ import Testing
                 })
         }
         // Those behind the first wait for each other, whoever they are.
-        for number in 1...3 { note("guess", "wrong \(number)", from: "10.0.0.66") }
-        note("owner", "right", from: "10.0.0.66")
-        note("neighbour", "wrong", from: "10.0.0.7")
+        for number in 1...3 { record("guess", "wrong \(number)", from: "10.0.0.66") }
+        record("owner", "right", from: "10.0.0.66")
+        record("neighbour", "wrong", from: "10.0.0.7")
         run()
         #expect(order.last == "owner true" && order.count == 5)
         #expect(order.firstIndex(of: "neighbour false")! < 3)

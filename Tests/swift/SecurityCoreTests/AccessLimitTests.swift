@@ -38,10 +38,10 @@ import Testing
     }
 
     @Test func oversizedUserNamesShareOneRecord() {
-        var brake = LoginThrottle()
+        var throttle = LoginThrottle()
         let long = String(repeating: "n", count: 1_000)
-        brake.failed(long + "1", from: address, now: .origin)
-        #expect(brake.wait(for: long + "2", from: address, now: .origin) > .zero)
+        throttle.failed(long + "1", from: address, now: .origin)
+        #expect(throttle.wait(for: long + "2", from: address, now: .origin) > .zero)
     }
 
     @Test func aDayOfGuessingMakesFewReportsAndLosesNoFailure() {

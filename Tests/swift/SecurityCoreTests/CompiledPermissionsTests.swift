@@ -3,8 +3,8 @@ import SecurityCore
 import Testing
 
 struct CompiledPermissionsTests {
-    private func rule(_ pattern: String, _ rights: TablePermissions) -> AccessRule {
-        AccessRule(GlobPattern(Bytes(pattern.utf8)), rights)
+    private func rule(_ pattern: String, _ permissions: TablePermissions) -> AccessRule {
+        AccessRule(GlobPattern(Bytes(pattern.utf8)), permissions)
     }
 
     /// Whatever the rules are, compiled they say what the user's own say.
@@ -25,7 +25,7 @@ struct CompiledPermissionsTests {
             for _ in 0..<20 {
                 let name = Bytes(text(["a", "b", ":", "*"]).utf8)
                 let wanted = TablePermissions(rawValue: UInt8(1 + random.below(15)))
-                let isAllowed = user.rights(on: name).isSuperset(of: wanted)
+                let isAllowed = user.permissions(on: name).isSuperset(of: wanted)
                 #expect(compiled.cover(wanted, on: name) == isAllowed, "\(rules) \(name)")
                 if isAllowed {
                     allowed += 1
@@ -46,11 +46,11 @@ struct CompiledPermissionsTests {
     }
 
     @Test func knowWhereNamesBegin() {
-        let rights = CompiledPermissions([
+        let permissions = CompiledPermissions([
             rule("app:1:*", .read), rule("app:2", .all), rule("x*", .drop),
         ])
-        #expect(rights.commonBeginning(of: .read) == Bytes("app:".utf8))
-        #expect(rights.commonBeginning(of: .drop) == [])
+        #expect(permissions.commonBeginning(of: .read) == Bytes("app:".utf8))
+        #expect(permissions.commonBeginning(of: .drop) == [])
         #expect(CompiledPermissions([rule("x*", .drop)]).commonBeginning(of: .read) == nil)
     }
 }

@@ -8,41 +8,41 @@ struct LoginThrottleTests {
     private let own = SocketAddress(host: "10.0.0.7", port: 4_000)
 
     @Test func whoGuessesWaitsEverLonger() {
-        var brake = LoginThrottle()
+        var throttle = LoginThrottle()
         var now = Instant(nanoseconds: 1_000_000_000)
         var waits: [UInt64] = []
         for _ in 0..<9 {
-            let wait = brake.wait(for: "anna", from: stranger, now: now)
+            let wait = throttle.wait(for: "anna", from: stranger, now: now)
             waits.append(wait.count / 1_000_000)
             now = now + wait
-            brake.failed("anna", from: stranger, now: now)
+            throttle.failed("anna", from: stranger, now: now)
         }
         #expect(waits == [0, 100, 200, 400, 800, 1_600, 3_200, 6_400, 10_000])
-        #expect(brake.wait(for: "anna", from: own, now: now) == .zero)
-        #expect(brake.wait(for: "bert", from: stranger, now: now) == .zero)
-        #expect(brake.wait(for: "anna", from: stranger, now: now + .seconds(700)) == .zero)
+        #expect(throttle.wait(for: "anna", from: own, now: now) == .zero)
+        #expect(throttle.wait(for: "bert", from: stranger, now: now) == .zero)
+        #expect(throttle.wait(for: "anna", from: stranger, now: now + .seconds(700)) == .zero)
     }
 
     /// A hundred at once are not looked at earlier than a hundred in a row.
     @Test func guessesAtTheSameTimeWaitForEachOther() {
-        var brake = LoginThrottle()
+        var throttle = LoginThrottle()
         let now = Instant(nanoseconds: 1_000_000_000)
-        brake.failed("anna", from: stranger, now: now)
+        throttle.failed("anna", from: stranger, now: now)
         let waits = (0..<4).map { _ in
-            brake.wait(for: "anna", from: stranger, now: now).count / 1_000_000
+            throttle.wait(for: "anna", from: stranger, now: now).count / 1_000_000
         }
         #expect(waits == [100, 200, 300, 400])
-        brake.passed("anna", from: stranger)
-        #expect(brake.wait(for: "anna", from: stranger, now: now) == .zero)
+        throttle.passed("anna", from: stranger)
+        #expect(throttle.wait(for: "anna", from: stranger, now: now) == .zero)
     }
 
     /// Whoever makes up names cannot have it forget a user.
     @Test func manyNamesPushNobodyOut() {
-        var brake = LoginThrottle()
+        var throttle = LoginThrottle()
         let now = Instant(nanoseconds: 1_000_000_000)
-        for _ in 0..<3 { brake.failed("anna", from: stranger, now: now) }
-        for number in 0..<25_000 { brake.failed("name-\(number)", from: stranger, now: now) }
-        #expect(brake.wait(for: "anna", from: stranger, now: now) > .milliseconds(300))
+        for _ in 0..<3 { throttle.failed("anna", from: stranger, now: now) }
+        for number in 0..<25_000 { throttle.failed("name-\(number)", from: stranger, now: now) }
+        #expect(throttle.wait(for: "anna", from: stranger, now: now) > .milliseconds(300))
     }
 
     @Test(arguments: [

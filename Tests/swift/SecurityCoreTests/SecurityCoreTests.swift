@@ -64,9 +64,9 @@ struct UserTests {
                 AccessRule(GlobPattern(Bytes("shop:*".utf8)), .read),
                 AccessRule(GlobPattern(Bytes("shop:cart:*".utf8)), [.write, .create]),
             ])
-        #expect(user.rights(on: Bytes("shop:price".utf8)) == .read)
-        #expect(user.rights(on: Bytes("shop:cart:7".utf8)) == [.read, .write, .create])
-        #expect(user.rights(on: Bytes("other".utf8)) == [])
+        #expect(user.permissions(on: Bytes("shop:price".utf8)) == .read)
+        #expect(user.permissions(on: Bytes("shop:cart:7".utf8)) == [.read, .write, .create])
+        #expect(user.permissions(on: Bytes("other".utf8)) == [])
     }
 
     @Test func rightsAsText() {

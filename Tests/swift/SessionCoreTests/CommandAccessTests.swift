@@ -14,10 +14,10 @@ import Testing
         for id in CommandTable.ids {
             let spec = id.spec
             switch spec.access {
-            case .names(let rights, let perhaps):
+            case .names(let permissions, let perhaps):
                 #expect(spec.keyPosition > 0 || spec.findKeys != nil, "\(spec.name)")
-                #expect(!rights.isEmpty, "\(spec.name)")
-                #expect(rights.isDisjoint(with: perhaps), "\(spec.name)")
+                #expect(!permissions.isEmpty, "\(spec.name)")
+                #expect(permissions.isDisjoint(with: perhaps), "\(spec.name)")
             case .pair(let first, let second):
                 let start = spec.keyPosition
                 let positions = spec.keyPositions(in: start + 2).map(Array.init)
@@ -38,8 +38,8 @@ import Testing
     /// What is told of a command and what it may do are one thing: a reader changes nothing.
     @Test func readersNeedNoRightToWrite() {
         for spec in CommandTable.specs where !spec.isWrite {
-            guard case .names(let rights, let perhaps) = spec.access else { continue }
-            #expect(rights == .read && perhaps.isEmpty, "\(spec.name)")
+            guard case .names(let permissions, let perhaps) = spec.access else { continue }
+            #expect(permissions == .read && perhaps.isEmpty, "\(spec.name)")
         }
         let variants = CommandTable.ids.flatMap { $0.definition.variantIDs.map(CommandID.init) }
         for id in CommandTable.ids + variants where id.traits.usesRecords {
@@ -48,7 +48,9 @@ import Testing
             let isWrite = spec.isWrite || spec.name == "script|load"
             #expect(
                 isWrite == [.put, .delete].contains(traits.operationClass), "\(spec.name)")
-            #expect(!traits.returnsValues || spec.rights(onName: 0).contains(.read), "\(spec.name)")
+            #expect(
+                !traits.returnsValues || spec.permissions(onName: 0).contains(.read), "\(spec.name)"
+            )
         }
     }
 

@@ -60,11 +60,11 @@ func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Resul
         ("PING", []), ("MSET a 1 b 2", [1, 3]), ("RENAME a b", [1, 2]),
         ("COPY a b REPLACE", [1, 2]),
     ])
-    func keysAreWhereTheTableSays(text: String, places: [Int]) throws {
+    func keysAreWhereTheTableSays(text: String, indexes: [Int]) throws {
         let found = try withCommand(text) { command in
             CommandTable.find(command)?.spec.keyPositions(in: command.count).map(Array.init) ?? []
         }
-        #expect(found == places)
+        #expect(found == indexes)
     }
 }
 
@@ -111,7 +111,7 @@ func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Resul
     /// A command whose form says less or more than is counted could not be called as the form says.
     @Test func formsAndCountsOfArgumentsAgree() {
         for spec in CommandTable.specs where CommandTable.subcommands(of: spec).isEmpty {
-            let (least, isOpen) = words(CommandArgument.parse(spec.form))
+            let (least, isOpen) = words(CommandArgument.parse(spec.syntax))
             let count = (spec.isSubcommand ? 2 : 1) + least
             #expect(spec.arity < 0 || spec.arity == count && !isOpen, "\(spec.name)")
             // One of several options may have to be there.
@@ -138,7 +138,7 @@ func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Resul
 
     @Test func redisCLIShowsEveryFormAsItIsWritten() {
         for spec in CommandTable.specs {
-            #expect(show(CommandArgument.parse(spec.form)) == spec.form, "\(spec.name)")
+            #expect(show(CommandArgument.parse(spec.syntax)) == spec.syntax, "\(spec.name)")
         }
     }
 }

@@ -30,7 +30,7 @@ import Testing
     }
 
     @Test func anOlderClusterIsSentNothing() {
-        let host = TestHost(level: .fifth)
+        let host = TestHost(formatVersion: .fifth)
         #expect(
             host.exchange(host.connect(), "PUBLISH a 1", "SUBSCRIBE a", "PING")
                 == ["-UNAVAILABLE", "-UNAVAILABLE", "PONG"])

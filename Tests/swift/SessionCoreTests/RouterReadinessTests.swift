@@ -7,7 +7,7 @@ import Testing
 @Suite struct RouterReadinessTests {
     /// One group on nodes 1 to 3 for each of `leaders`, where 0 means none.
     private func readiness(
-        leaders: [UInt32], isLed: Bool = true, silent: [UInt32] = [], closed: [UInt32] = [],
+        leaders: [UInt32], isRaftGroup: Bool = true, silent: [UInt32] = [], closed: [UInt32] = [],
         reachesController: Bool = true
     ) -> RouterReadiness {
         var links: [NodeID: RouterReadiness.Link] = [:]
@@ -19,7 +19,8 @@ import Testing
         }
         let changes = zip(UInt32(1)..., leaders).flatMap { id, leader -> [MapChange] in
             let group = Group(
-                id: GroupID(id), engine: .lsm, placements: placements, state: .active, isLed: isLed)
+                id: GroupID(id), engine: .lsm, placements: placements, state: .active,
+                isRaftGroup: isRaftGroup)
             return [
                 .group(group),
                 .leader(GroupLeader(group: group.id, term: Term(1), node: NodeID(leader))),
@@ -57,8 +58,9 @@ import Testing
     }
 
     @Test func quorumGroupsNeedAMajority() {
-        #expect(readiness(leaders: [0], isLed: false, silent: [1]).problems.isEmpty)
-        let problems = readiness(leaders: [0], isLed: false, silent: [1], closed: [2]).problems
+        #expect(readiness(leaders: [0], isRaftGroup: false, silent: [1]).problems.isEmpty)
+        let problems = readiness(leaders: [0], isRaftGroup: false, silent: [1], closed: [2])
+            .problems
         #expect(problems == [.noQuorum(GroupID(1), reached: 1, of: 3)])
     }
 }

@@ -33,8 +33,8 @@ private final class Parts: PipelineDelegate {
 
     func takeOutput() -> String { String(decoding: pipeline.replies.takeReady(), as: UTF8.self) }
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        errors.append(answer.error)
+    func receive(_ destination: Destination, _ response: OperationResponse) {
+        errors.append(response.error)
     }
     func receive(_ destination: Destination, _ error: DatabaseError) { errors.append(error.code) }
     func pipelineWillDropSlots() { dropCount += 1 }
@@ -144,7 +144,7 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
     func hashesRunAsProgramsUnlessTheyAreConverted(
         version: FormatVersion, converts: Bool, isEvaluated: Bool
     ) {
-        let parts = Parts(TestHost(level: version) { $0.convertsLargeHashes = converts })
+        let parts = Parts(TestHost(formatVersion: version) { $0.convertsLargeHashes = converts })
         let policy = EvaluationPolicy(parts.keyspace, parts.transaction, parts.pipeline)
         #expect(policy.takesHashes == isEvaluated)
     }

@@ -8,7 +8,7 @@ import Testing
 @testable import RouterCore
 
 @Suite struct TransactionScopeTests {
-    private let host = TestHost(level: .seventh)
+    private let host = TestHost(formatVersion: .seventh)
     /// Its first part is for node 1, and its second for node 2.
     private let block = ["HINCRBY t a 1", "HINCRBY t x 10", "PING", "HINCRBY t a 1"]
 
@@ -44,10 +44,11 @@ import Testing
     }
 
     @Test(arguments: [FormatVersion.sixth, .seventh])
-    func aRefusalIsReportedFromVersion7(level: FormatVersion) {
-        let host = TestHost(level: level)
+    func aRefusalIsReportedFromVersion7(formatVersion: FormatVersion) {
+        let host = TestHost(formatVersion: formatVersion)
         #expect(host.exchange(host.connect(), "MULTI", "HSET t a 1 x 2", "EXEC").last == "-ERR")
-        #expect(host.linkReports.joined().map(\.isRefused) == (level == .seventh ? [true] : []))
+        #expect(
+            host.linkReports.joined().map(\.isRefused) == (formatVersion == .seventh ? [true] : []))
     }
 
     @Test func aBlockSpansGroupsAndReportsNothing() {

@@ -36,7 +36,7 @@ import Testing
 
     /// The head goes to a controller in one frame, and a node keeps as much as its address book.
     @Test func allNamesFitAFrame() throws {
-        let head = NodeHoldings(
+        let head = NodeInventory(
             cluster: 1, node: Self.node(1), controllerTerm: Term(1), isControlled: false,
             mapRevision: Revision(1), nodes: (1...Self.nodes).map(Self.node), tables: Self.tables,
             groups: [])
@@ -44,7 +44,7 @@ import Testing
         head.encodeHead(into: &writer)
         #expect(writer.count < Limits.frameBytesMax)
         let read = try ByteReader.decode(writer.bytes) { (reader) throws(DatabaseError) in
-            try NodeHoldings(headFrom: &reader)
+            try NodeInventory(headFrom: &reader)
         }
         #expect(read == head)
     }

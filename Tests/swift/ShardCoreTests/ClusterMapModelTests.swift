@@ -100,7 +100,7 @@ import Testing
         mutating func change() -> [MapChange] {
             guard let any = model.tables.randomElement(using: &random)?.id else { return create() }
             let own = model.shards(of: any)
-            let place = Int(random.below(UInt64(max(1, own.count))))
+            let index = Int(random.below(UInt64(max(1, own.count))))
             switch random.below(20) {
             case 0 where model.tables.count < 6: return create()
             case 1:
@@ -117,17 +117,17 @@ import Testing
             case 4 where !own.isEmpty && random.chance(1, in: 4):
                 // Not whole afterwards.
                 switch random.below(3) {
-                case 0: return [.shardRemoved(own[place].id, any)]
+                case 0: return [.shardRemoved(own[index].id, any)]
                 case 1: return [.shard(shard(any, key(), key()))]
                 default:
-                    var moved = own[place]
+                    var moved = own[index]
                     moved.range.end = key()
                     return [.shard(moved)]
                 }
-            case 5...11: return split(own, place)
-            case 12...15: return merge(own, place)
+            case 5...11: return split(own, index)
+            case 12...15: return merge(own, index)
             default:
-                return own[place...].prefix(Int(1 + random.below(40))).map { shard in
+                return own[index...].prefix(Int(1 + random.below(40))).map { shard in
                     var moved = shard
                     moved.group = GroupID(UInt32(1 + random.below(9)))
                     moved.epoch = moved.epoch.next()
@@ -136,7 +136,7 @@ import Testing
             }
         }
 
-        private mutating func split(_ own: [Shard], _ place: Int) -> [MapChange] {
+        private mutating func split(_ own: [Shard], _ index: Int) -> [MapChange] {
             guard !own.isEmpty else { return [] }
             var changes: [MapChange] = []
             for _ in 0..<1 + random.below(3) {
@@ -161,9 +161,9 @@ import Testing
             return changes
         }
 
-        private mutating func merge(_ own: [Shard], _ place: Int) -> [MapChange] {
+        private mutating func merge(_ own: [Shard], _ index: Int) -> [MapChange] {
             let count = Int(random.chance(1, in: 8) ? random.below(700) : 1 + random.below(3))
-            let run = own.dropFirst(place).prefix(1 + count)
+            let run = own.dropFirst(index).prefix(1 + count)
             guard run.count > 1, var into = run.first else { return [] }
             into.range.end = run.last!.range.end
             into.epoch = into.epoch.next()
@@ -198,7 +198,7 @@ import Testing
         for block in named.index.blocks {
             #expect(1...ShardBlock.entriesMax ~= block.count, comment)
         }
-        for (place, shard) in expected.enumerated() {
+        for (index, shard) in expected.enumerated() {
             // The start key itself, and a little below and above it.
             var keys = [shard.range.start, shard.range.start + [0], shard.range.start + [9]]
             if let last = shard.range.start.last {
@@ -208,7 +208,7 @@ import Testing
                 let route = Bytes(named.table.name.utf8).withUnsafeBytes { name in
                     key.withUnsafeBytes { map.route(tableNamed: name, key: $0) }
                 }
-                let home = home(of: key, in: expected, near: place)
+                let home = home(of: key, in: expected, near: index)
                 guard let home, let route, route.location.shard == home.id,
                     route.location.group == home.group, route.location.epoch == home.epoch
                 else {
@@ -221,8 +221,8 @@ import Testing
     }
 
     /// The last of the sorted shards that does not begin above the key.
-    private func home(of key: Bytes, in shards: [Shard], near place: Int) -> Shard? {
-        let above = shards[place...].firstIndex { compareBytes($0.range.start, key) > 0 }
+    private func home(of key: Bytes, in shards: [Shard], near index: Int) -> Shard? {
+        let above = shards[index...].firstIndex { compareBytes($0.range.start, key) > 0 }
         return shards[..<(above ?? shards.count)].last { compareBytes($0.range.start, key) <= 0 }
     }
 
@@ -250,9 +250,9 @@ import Testing
             var isTaken = true
             let pieces = update.pieces(
                 bytesMax: generator.random.chance(1, in: 2) ? 1 << 22 : 4_000)
-            for (place, piece) in pieces.enumerated() {
+            for (index, piece) in pieces.enumerated() {
                 isTaken = map.apply(piece) && isTaken
-                if place + 1 < pieces.count, isTaken {
+                if index + 1 < pieces.count, isTaken {
                     // Nothing shows before the last piece.
                     #expect(map.revision == before.revision, comment)
                     #expect(map.shardCount == before.shardCount, comment)

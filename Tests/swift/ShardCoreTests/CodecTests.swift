@@ -28,11 +28,11 @@ import Testing
         placements: [Placement(replica: ReplicaID(1), node: NodeID(2), disk: 0)], state: .creating)
 
     private let placement = QuorumPlacement(
-        epoch: Epoch(2), owners: [ReplicaID(1), ReplicaID(2)], substitutes: [ReplicaID(3)]
+        epoch: Epoch(2), owners: [ReplicaID(1), ReplicaID(2)], hintReplicas: [ReplicaID(3)]
     ).filling(ReplicaID(4), for: ReplicaID(1))
     private var leaderless: Group {
         var group = group
-        group.isLed = false
+        group.isRaftGroup = false
         return group
     }
 
@@ -83,7 +83,7 @@ import Testing
                 shard, .hash(virtualRanges: 8),
                 from: ArchivedRecords(
                     cluster: 5, table: TableID(6),
-                    moment: Sequencer(time: 1, counter: 2, node: NodeID(3)),
+                    recoveryPoint: Sequencer(time: 1, counter: 2, node: NodeID(3)),
                     keys: KeyRange(start: [7], end: [8, 9]))),
         ]
         for command in commands {
@@ -159,7 +159,7 @@ import Testing
                     id: 18,
                     action: .refill(
                         ShardID(2), ReplicaID(4),
-                        from: ArchivedRecords(cluster: 7, table: TableID(5), moment: .zero),
+                        from: ArchivedRecords(cluster: 7, table: TableID(5), recoveryPoint: .zero),
                         awaited: [ReplicaID(4), ReplicaID(6)])),
                 NodeCommand(id: 19, action: .tellShards(GroupID(4))),
                 NodeCommand(id: 40, action: .checkSplit(GroupID(4), ShardID(5))),
@@ -180,13 +180,13 @@ import Testing
                             skipsGaps: true))),
                 NodeCommand(id: 23, action: .probeSource(RestoreSource(cluster: 7), object: "o")),
             ])
-        let duty = BackupDuty(
+        let assignment = UploadAssignment(
             group: GroupID(4), number: 5, stored: LogIndex(6), storedTerm: Term(7))
         var withoutDuties = ByteWriter()
         commands.encode(into: &withoutDuties)
-        for duties in [nil, [], [duty]] {
+        for assignments in [nil, [], [assignment]] {
             var told = commands
-            told.duties = duties
+            told.assignments = assignments
             try roundTrip(
                 told, { $0.encode(into: &$1) }, ends: [withoutDuties.count],
                 { (reader) throws(DatabaseError) in try NodeCommands(from: &reader) })
@@ -253,8 +253,8 @@ import Testing
         heated.load = LoadReport(
             groups: [], shards: [], heat: [ShardHeat(shard: ShardID(1), heat: heat)])
         let backup = BackupReport(
-            duties: [
-                DutyReport(
+            assignments: [
+                UploadReport(
                     group: GroupID(1), number: 2, stored: LogIndex(3), storedTerm: Term(4),
                     mark: Sequencer(time: 5, counter: 6, node: NodeID(7)), lag: .seconds(8),
                     gap: LogIndex(2), pagesDue: 9)
@@ -292,7 +292,7 @@ import Testing
             { (reader) throws(DatabaseError) in try CommandOutcome(from: &reader) })
         var bare = ByteWriter()
         CommandOutcome.encode([outcome], into: &bare)
-        let held = ShardHolding(
+        let held = ShardInventory(
             shard: shard, partitioning: .range, standing: .importing(from: GroupID(2)))
         for shards in [nil, [], [held]] {
             var told = outcome
@@ -348,11 +348,11 @@ import Testing
 
     @Test func aTableWithoutALeaderAsksForMajoritiesUnlessItSaysSo() throws {
         #expect(
-            try QuorumTableOptions().terms(copies: 5)
+            try QuorumTableOptions().policy(copies: 5)
                 == QuorumPolicy(copies: 5, writes: 3, reads: 3))
         #expect(
-            try QuorumTableOptions(writes: 3).terms(copies: 3) == QuorumPolicy(writes: 3))
-        #expect(throws: DatabaseError.self) { try QuorumTableOptions(writes: 1).terms(copies: 3) }
+            try QuorumTableOptions(writes: 3).policy(copies: 3) == QuorumPolicy(writes: 3))
+        #expect(throws: DatabaseError.self) { try QuorumTableOptions(writes: 1).policy(copies: 3) }
     }
 
     @Test func tablesWithOptionsSayMoreBehindTheirState() throws {

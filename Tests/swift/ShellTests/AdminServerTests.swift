@@ -167,7 +167,7 @@ private final class HalfOpenRequest {
         #expect(try post(1 << 20 + 1).hasPrefix("HTTP/1.1 413 "))
     }
 
-    @Test func othersAreServedWhileAnAnswerIsAwaited() throws {
+    @Test func othersAreServedWhileAnResponseIsAwaited() throws {
         let waiting = Mutex<[AdminReply]>([])
         let server = try AdminServer(
             address: .loopback, handlers: ["/hello": { _ in .text("hello\n") }],
@@ -186,11 +186,11 @@ private final class HalfOpenRequest {
                     + "Connection: close\r\n\r\n\(body)")
         }
         #expect(try ask("now").hasSuffix("\r\n\r\nat once"))
-        let answers = Mutex<[String]>([])
+        let responses = Mutex<[String]>([])
         let asking = try NamedThread(name: "asking") {
             for _ in 0..<2 {
-                let answer = (try? ask("wait")) ?? ""
-                answers.withLock { $0.append(answer) }
+                let response = (try? ask("wait")) ?? ""
+                responses.withLock { $0.append(response) }
             }
         }
         func wait(for count: Int) {
@@ -205,7 +205,7 @@ private final class HalfOpenRequest {
         // Nobody may wait for a server that is no more.
         server.stop()
         asking.join()
-        let heard = answers.withLock { $0 }
+        let heard = responses.withLock { $0 }
         #expect(heard[0].hasSuffix("\r\n\r\npatience"))
         #expect(!heard[1].contains("200 OK"))
         waiting.withLock { $0[2] }.send(.text("too late"))

@@ -63,7 +63,7 @@ import WireProtocol
     }
 
     /// The clocks are equal, and all of the round trip was its way back.
-    @Test func aSlowAnswerMakesNoRightClockWrong() {
+    @Test func aSlowResponseMakesNoRightClockWrong() {
         let clock = ClockOffset()
         let time = Self.wall + 10_000_000
         clock.record(
@@ -112,7 +112,7 @@ import WireProtocol
     }
 
     /// The monotonic clock has stood still for an hour.
-    @Test func aPausedMachineCatchesUpWithTheNextAnswerOrWithout() {
+    @Test func aPausedMachineCatchesUpWithTheNextResponseOrWithout() {
         let clock = ClockOffset()
         clock.record(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
         let time = Self.wall + at(3_600).nanoseconds

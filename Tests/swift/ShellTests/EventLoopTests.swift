@@ -172,12 +172,12 @@ import Threads
                 for latch in latches { latch.open(7) }
             }
         }
-        let answer = Latch<Int>()
-        #expect(mailbox.post(answer))
-        #expect(answer.wait() == 7)
+        let response = Latch<Int>()
+        #expect(mailbox.post(response))
+        #expect(response.wait() == 7)
         thread.stop()
         thread.join()
-        #expect(!mailbox.post(answer))
+        #expect(!mailbox.post(response))
     }
 
     @Test func loopThreadReportsFailedSetup() {

@@ -87,13 +87,13 @@ private func written(
             }
         }
         try #require(status == 0)
-        let probe = try #require(LogRoom.probe(of: path))
+        let probe = try #require(LogSpace.probe(of: path))
         defer { close(probe) }
-        #expect(LogRoom.isThere(at: probe))
-        let client = try #require(LogRoom.probe(of: path))
+        #expect(LogSpace.isThere(at: probe))
+        let client = try #require(LogSpace.probe(of: path))
         defer { close(client) }
         while send(client, "m", 1, Int32(MSG_DONTWAIT)) == 1 {}
-        #expect(!LogRoom.isThere(at: probe))
+        #expect(!LogSpace.isThere(at: probe))
     }
 
     @Test func textIsOneLine() {

@@ -159,12 +159,12 @@ private func text(_ registry: MetricsRegistry) -> String {
 
     @Test func aSwitchHidesItsSeries() {
         let registry = MetricsRegistry()
-        let acting = MetricsSwitch()
-        registry.gauge("kv_nodes", "Nodes.", shownBy: acting).set(5)
+        let active = MetricsSwitch()
+        registry.gauge("kv_nodes", "Nodes.", shownBy: active).set(5)
         #expect(!text(registry).contains("kv_nodes 5"))
-        acting.isOn = true
+        active.isOn = true
         #expect(text(registry).contains("\nkv_nodes 5\n"))
-        acting.isOn = false
+        active.isOn = false
         #expect(!text(registry).contains("kv_nodes 5"))
     }
 

@@ -37,9 +37,9 @@ private final class Silent: TCPConnectionDelegate {
 @Suite struct RPCTests {
     private static func hello(
         _ name: String, role: Hello.Role = .node, cluster: UInt64 = 0,
-        levels: FormatVersionRange = .own()
+        formatVersions: FormatVersionRange = .own()
     ) -> Hello {
-        Hello(role: role, cluster: cluster, name: name, levels: levels)
+        Hello(role: role, cluster: cluster, name: name, formatVersions: formatVersions)
     }
 
     @Test func aConnectionWithoutHelloIsClosed() throws {
@@ -87,9 +87,9 @@ private final class Silent: TCPConnectionDelegate {
         loop.stopInTime()
         var greeting = ByteWriter()
         Hello(role: .node, cluster: 0, node: NodeID(9), name: "node-9").append(to: &greeting)
-        let answer = greeting.take()
+        let response = greeting.take()
         let impostor = ConnectionRecorder()
-        impostor.onReceive = { connection, _ in connection.write(answer) }
+        impostor.onReceive = { connection, _ in connection.write(response) }
         let listener = try TCPListener(loop: loop, address: .loopback) { $0.delegate = impostor }
         let observer = Observer(loop: loop)
         let client = RPCClient(
@@ -135,8 +135,8 @@ private final class Silent: TCPConnectionDelegate {
     }
 
     @Test func levelsThatShareNothingAreRefusedByName() throws {
-        let new = Self.hello("node-2", levels: FormatVersionRange(lowest: 3, highest: 4))
-        let old = Self.hello("node-1", levels: FormatVersionRange(lowest: 1, highest: 2))
+        let new = Self.hello("node-2", formatVersions: FormatVersionRange(lowest: 3, highest: 4))
+        let old = Self.hello("node-1", formatVersions: FormatVersionRange(lowest: 1, highest: 2))
         for (server, client) in [(new, old), (old, new)] {
             let (accepted, dialled) = try meet(server, client)
             #expect(accepted.opened + dialled.opened == 0)
@@ -149,11 +149,11 @@ private final class Silent: TCPConnectionDelegate {
     }
 
     @Test func levelsThatMeetAndToolsAreTaken() throws {
-        let server = Self.hello("node-2", levels: FormatVersionRange(lowest: 2, highest: 4))
+        let server = Self.hello("node-2", formatVersions: FormatVersionRange(lowest: 2, highest: 4))
         let range = FormatVersionRange(lowest: 1, highest: 2)
         for client in [
-            Self.hello("node-1", levels: range),
-            Self.hello("someone", role: .operatorTool, levels: .first),
+            Self.hello("node-1", formatVersions: range),
+            Self.hello("someone", role: .operatorTool, formatVersions: .first),
         ] {
             let (accepted, dialled) = try meet(server, client)
             #expect(accepted.opened == 1 && dialled.opened == 1)

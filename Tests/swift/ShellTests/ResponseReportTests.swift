@@ -8,15 +8,15 @@ import Testing
 @Suite struct ResponseReportTests {
     /// `counts`: up to 1 ms, up to 2 ms, and above.
     private static func router(_ counts: [Int64], errors: Int64 = 0, at: Int64 = 0) -> DaemonPage {
-        let durations = counts.enumerated().map { place, count -> JSONValue in
-            ["above_us": .integer(Int64(place) * 1_000), "count": .integer(count)]
+        let durations = counts.enumerated().map { index, count -> JSONValue in
+            ["above_us": .integer(Int64(index) * 1_000), "count": .integer(count)]
         }
         let trouble: JSONValue = ["at": .integer(at), "slow": 1, "errors": .integer(errors)]
-        let answers: JSONValue = [
+        let responses: JSONValue = [
             "commands": .integer(counts.reduce(0, +)), "errors": .integer(errors),
             "durations": .array(durations), "troubles_ms": 9_000, "troubles": [trouble],
         ]
-        return DaemonPage(name: "new", page: ["answers": answers])
+        return DaemonPage(name: "new", page: ["answers": responses])
     }
 
     @Test(arguments: [-420_000, 0, 600_000]) func timesAreByTheClockOfWhoAsks(lead: Int64) throws {

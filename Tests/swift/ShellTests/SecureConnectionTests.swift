@@ -332,7 +332,7 @@ private final class PeerByHand: TCPConnectionDelegate {
     }
 
     /// As `nc -N` does, by the means of TLS: the question, then its end, while the socket stays.
-    @Test func whoeverEndedItsSideReadsTheAnswer() throws {
+    @Test func whoeverEndedItsSideReadsTheResponse() throws {
         let size = 16 << 20
         let listener = try listen { [server] connection in
             connection.peerDidEnd = { [unowned connection] in

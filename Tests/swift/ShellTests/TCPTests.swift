@@ -195,7 +195,7 @@ import Testing
     }
 
     /// As `nc -N` does: the question, and at once the end of the sending side.
-    @Test func whoeverEndedItsSideReadsTheAnswer() throws {
+    @Test func whoeverEndedItsSideReadsTheResponse() throws {
         let loop = try EventLoop()
         loop.stopInTime()
         let server = ConnectionRecorder()

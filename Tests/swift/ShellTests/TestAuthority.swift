@@ -12,7 +12,7 @@ struct TestAuthority {
     let signer: Signer
 
     init(seed: UInt8 = 1) {
-        signer = Signer(seal: Bytes(repeating: seed, count: 32), number: 1)
+        signer = Signer(rootSecret: Bytes(repeating: seed, count: 32), number: 1)
     }
 
     /// What a member shows, and whom it trusts. Nil: it shows nothing.

@@ -85,7 +85,7 @@ private final class Controller: RPCConnectionDelegate {
     /// Makes the directory that `kvctl user login` would, or a controller.
     private func write(
         _ identity: Identity, authority: TestAuthority? = nil, ended: Bool = false,
-        seal: Bytes? = nil
+        rootSecret: Bytes? = nil
     ) throws {
         let signer = (authority ?? self.authority).signer
         let now = Int64(time(nil))
@@ -102,7 +102,7 @@ private final class Controller: RPCConnectionDelegate {
             authorities: [
                 CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)
             ])
-        content.seal = seal
+        content.rootSecret = rootSecret
         try SecurityDirectory([directory.path]).write(
             content, Set(SecurityDirectory.File.allCases))
     }
@@ -187,7 +187,8 @@ private final class Controller: RPCConnectionDelegate {
         #expect {
             try ClientIdentity(directory: directory.path)
         } throws: { "\($0)".contains("has expired") }
-        try write(Identity(.controller, "c1"), ended: true, seal: Bytes(repeating: 1, count: 32))
+        try write(
+            Identity(.controller, "c1"), ended: true, rootSecret: Bytes(repeating: 1, count: 32))
         let identity = try ClientIdentity(directory: directory.path)
         try withController { address in
             let speaker = try ask(address, as: identity)

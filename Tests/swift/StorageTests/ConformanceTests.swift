@@ -132,23 +132,23 @@ import Testing
         let shuffled = keys.enumerated().sorted {
             ($0.offset * 7919) % 31 < ($1.offset * 7919) % 31
         }
-        for (place, key) in shuffled {
-            try fixture.put((key, bytes("\(place)")))
-            if place % 5 == 0 { try fixture.engine.checkpoint() }
+        for (index, key) in shuffled {
+            try fixture.put((key, bytes("\(index)")))
+            if index % 5 == 0 { try fixture.engine.checkpoint() }
         }
         let sorted = keys.enumerated()
             .sorted { compareBytes($0.element, $1.element) < 0 }
             .map { Record(key: $0.element, value: bytes("\($0.offset)")) }
         for round in 0..<2 {
             #expect(try fixture.engine.records() == sorted, "round \(round)")
-            for (place, key) in keys.enumerated() {
-                #expect(try fixture.engine.value(of: key) == bytes("\(place)"))
+            for (index, key) in keys.enumerated() {
+                #expect(try fixture.engine.value(of: key) == bytes("\(index)"))
                 #expect(try fixture.engine.value(of: key + [1, 2]) == nil)
             }
-            for (place, record) in sorted.enumerated() {
-                #expect(try fixture.engine.records(from: record.key) == Array(sorted[place...]))
+            for (index, record) in sorted.enumerated() {
+                #expect(try fixture.engine.records(from: record.key) == Array(sorted[index...]))
                 #expect(
-                    try fixture.engine.records(to: record.key) == Array(sorted[..<place]))
+                    try fixture.engine.records(to: record.key) == Array(sorted[..<index]))
             }
             try fixture.engine.checkpoint()
         }

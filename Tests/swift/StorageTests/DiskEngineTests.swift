@@ -25,7 +25,7 @@ import Testing
         let names = try FileManager.default.contentsOfDirectory(atPath: path)
         let table = path + "/" + (try #require(names.first { $0.hasSuffix(".sst") }))
         var content = try Data(contentsOf: URL(filePath: table))
-        for place in stride(from: 10, to: content.count / 2, by: 64) { content[place] ^= 0xFF }
+        for index in stride(from: 10, to: content.count / 2, by: 64) { content[index] ^= 0xFF }
         try content.write(to: URL(filePath: table))
         let error = #expect(throws: DatabaseError.self) {
             let engine = try EngineKind.lsm.open(path, expectExisting: true)

@@ -148,7 +148,7 @@ import Testing
         while store.gate.withLock({ $0.writes }) == 0 { usleep(1_000) }
         let disk = Thread {
             usleep(50_000)
-            store.gate.withLock { $0.lacksRoom = true }
+            store.gate.withLock { $0.lacksSpace = true }
             // For those who wait all the same.
             for _ in 0..<3_000 where store.gate.withLock({ $0.isShut }) { usleep(1_000) }
             store.gate.withLock { $0.isShut = false }
@@ -165,10 +165,10 @@ import Testing
         let store = GatedStore()
         let engine = OverlaidEngine(above: store, OverlayBounds(bytesMax: 600_000))
         let slice = Slice(prefix: [1], blocks: [RecordBlock([([1], [1])])])
-        store.gate.withLock { $0.lacksRoom = true }
+        store.gate.withLock { $0.lacksSpace = true }
         let full = #expect(throws: DatabaseError.self) { try engine.ingest(slice) }
         #expect(full?.fault == .full)
-        store.gate.withLock { $0.lacksRoom = false }
+        store.gate.withLock { $0.lacksSpace = false }
         try engine.ingest(slice)
         let broken = DatabaseError(.broken, "input/output error")
         store.gate.withLock { $0.failure = broken }
@@ -197,7 +197,7 @@ private final class GatedStore: BaseStore {
     struct State {
         var obstacle: WriteStallReason?
         var failure: DatabaseError?
-        var lacksRoom = false
+        var lacksSpace = false
         /// A write does not end.
         var isShut = false
         var writes = 0
@@ -207,7 +207,7 @@ private final class GatedStore: BaseStore {
 
     let gate = Mutex(State())
 
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) { try write() }
+    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) { try write() }
     func write(_ slice: Slice) throws(DatabaseError) { try write() }
 
     private func write() throws(DatabaseError) {
@@ -225,7 +225,7 @@ private final class GatedStore: BaseStore {
     }
 
     var obstacle: WriteStallReason? { gate.withLock { $0.obstacle } }
-    var lacksRoom: Bool { gate.withLock { $0.lacksRoom } }
+    var lacksSpace: Bool { gate.withLock { $0.lacksSpace } }
 
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
@@ -247,7 +247,7 @@ private final class GatedStore: BaseStore {
     func withOtherReader(_ body: (any BaseReader) -> Void) { body(self) }
     func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
-    func scrub(_ pace: any ScrubRateLimiter) -> Bool { true }
+    func scrub(_ rateLimiter: any ScrubRateLimiter) -> Bool { true }
     var statistics: EngineStatistics { EngineStatistics() }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}

@@ -407,18 +407,18 @@ private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
         try store.withOtherReader { body(SlowReader($0, on: disk, behind: gate)) }
     }
 
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
-        try store.write(writes, waitsForRoom: waitsForRoom)
+    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
+        try store.write(writes, waitsForSpace: waitsForSpace)
     }
 
     func write(_ slice: Slice) throws(DatabaseError) { try store.write(slice) }
     func state() throws(DatabaseError) -> any BaseState { try store.state() }
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool { false }
     var obstacle: WriteStallReason? { nil }
-    var lacksRoom: Bool { false }
+    var lacksSpace: Bool { false }
     func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
-    func scrub(_ pace: any ScrubRateLimiter) -> Bool { true }
+    func scrub(_ rateLimiter: any ScrubRateLimiter) -> Bool { true }
     var statistics: EngineStatistics { store.statistics }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}

@@ -13,7 +13,7 @@ import Testing
         var changes: [Bytes: Bytes?] = [:]
         var deleted: [KeyRange] = []
 
-        func answer(_ key: Bytes) -> Bytes?? {
+        func response(_ key: Bytes) -> Bytes?? {
             if let change = changes[key] { return change }
             return deleted.contains { $0.contains(key) } ? .some(nil) : nil
         }
@@ -64,7 +64,7 @@ import Testing
         #expect(frozen.size.byteCount >= bytes)
     }
 
-    private static func answer(_ writes: RecentWrites, _ key: Bytes) -> Bytes?? {
+    private static func response(_ writes: RecentWrites, _ key: Bytes) -> Bytes?? {
         switch key.withUnsafeBytes({ writes.find(HashedKey($0)) }) {
         case .value(let value): .some(Bytes(value))
         case .deleted: .some(nil)
@@ -74,7 +74,7 @@ import Testing
 
     /// Few letters, so that keys meet, end within a word of the sort, and agree in many.
     @Test(arguments: 1...30 as ClosedRange<UInt64>)
-    func theyAnswerAsADictionary(seed: UInt64) throws {
+    func theyResponseAsADictionary(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let writes = RecentWrites()
         var model = Model()
@@ -87,7 +87,7 @@ import Testing
             let context = "seed \(seed) step \(step)"
             Self.change(writes, &model, &random, key: key)
             let asked = key(&random)
-            try #require(Self.answer(writes, asked) == model.answer(asked), "\(context)")
+            try #require(Self.response(writes, asked) == model.response(asked), "\(context)")
             // Lists and snapshots sort what came since the last one.
             if random.chance(1, in: 20) { try Self.check(writes, model, context) }
         }
@@ -124,8 +124,8 @@ import Testing
         #expect(cursor.value.map { Bytes($0) } == [1])
         cursor.next()
         #expect(cursor.value.map { Bytes($0) } == [2])
-        #expect(Self.answer(writes, [1]) == [3])
-        #expect(Self.answer(writes, [2]) == .some(nil))
+        #expect(Self.response(writes, [1]) == [3])
+        #expect(Self.response(writes, [2]) == .some(nil))
     }
 
     @Test func deletedRangesKeepTheNewestPlace() {

@@ -55,9 +55,9 @@ extension RecordBlock {
 
     @Test func damageIsDetected() {
         let sealed = block.sealed()
-        for place in sealed.indices {
+        for index in sealed.indices {
             var damaged = sealed
-            damaged[place] ^= 1
+            damaged[index] ^= 1
             expectRefused(damaged, because: "checksum")
         }
         for count in [0, 3, sealed.count - 1] {

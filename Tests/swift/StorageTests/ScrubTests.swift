@@ -82,14 +82,14 @@ private final class CountedPace: ScrubRateLimiter {
         let name = try #require(lsm.liveFiles().first)
         let table = path + name
         let content = try Data(contentsOf: URL(filePath: table))
-        for place in stride(from: 0, to: content.count - 1, by: 997) {
-            try overwrite(table, place, content[place] ^ 0x04)
-            let error = #expect(throws: DatabaseError.self, "byte \(place)") {
+        for index in stride(from: 0, to: content.count - 1, by: 997) {
+            try overwrite(table, index, content[index] ^ 0x04)
+            let error = #expect(throws: DatabaseError.self, "byte \(index)") {
                 _ = try engine.scrub(CountedPace())
             }
-            #expect(error?.fault == .damaged, "byte \(place): \(String(describing: error))")
+            #expect(error?.fault == .damaged, "byte \(index): \(String(describing: error))")
             #expect(error?.message.contains(table) == true, "\(String(describing: error))")
-            try overwrite(table, place, content[place])
+            try overwrite(table, index, content[index])
         }
         #expect(try engine.scrub(CountedPace()))
     }
@@ -108,21 +108,21 @@ private final class CountedPace: ScrubRateLimiter {
         engine.close()
         let content = try Data(contentsOf: URL(filePath: table))
         // Behind them are properties and the footer, which has unused bytes.
-        for place in stride(from: content.count - 12_000, to: content.count - 900, by: 293) {
+        for index in stride(from: content.count - 12_000, to: content.count - 900, by: 293) {
             engine = try LSMEngine(path: path)
-            try overwrite(table, place, content[place] ^ 0x04)
+            try overwrite(table, index, content[index] ^ 0x04)
             let error = #expect(throws: DatabaseError.self) { try engine.scrub(CountedPace()) }
-            #expect(error?.fault == .damaged, "byte \(place): \(String(describing: error))")
+            #expect(error?.fault == .damaged, "byte \(index): \(String(describing: error))")
             engine.close()
             do {
                 engine = try LSMEngine(path: path)
                 defer { engine.close() }
-                #expect(try keys.allSatisfy { try engine.value(of: $0) == [1] }, "byte \(place)")
-                #expect(try engine.records().count == keys.count, "byte \(place)")
+                #expect(try keys.allSatisfy { try engine.value(of: $0) == [1] }, "byte \(index)")
+                #expect(try engine.records().count == keys.count, "byte \(index)")
             } catch let error as DatabaseError {
-                #expect(error.fault == .damaged, "byte \(place): \(error)")
+                #expect(error.fault == .damaged, "byte \(index): \(error)")
             }
-            try overwrite(table, place, content[place])
+            try overwrite(table, index, content[index])
         }
     }
 
@@ -158,8 +158,8 @@ private final class CountedPace: ScrubRateLimiter {
         for mark in marks {
             let found = try #require(content.firstRange(of: Data(mark.utf8)), "\(mark)")
             // Stays ascending: only the checksum tells.
-            let place = found.upperBound - 1
-            try overwrite(file, place, content[place] ^ 0x40)
+            let index = found.upperBound - 1
+            try overwrite(file, index, content[index] ^ 0x40)
             func expectFound(_ how: String, _ body: () throws -> Void) {
                 let error = #expect(throws: DatabaseError.self, "\(mark): \(how)") { try body() }
                 #expect(error?.fault == .damaged, "\(mark): \(String(describing: error))")
@@ -175,7 +175,7 @@ private final class CountedPace: ScrubRateLimiter {
                     })
                 expectFound("get") { _ = try engine.value(of: record.key) }
             }
-            try overwrite(file, place, content[place])
+            try overwrite(file, index, content[index])
         }
         #expect(try engine.scrub(CountedPace()))
         #expect(try engine.records().count == 204)
@@ -192,8 +192,8 @@ private final class CountedPace: ScrubRateLimiter {
         try engine.checkpoint()
         let file = directory.path + "/engine/data.mdb"
         let content = try Data(contentsOf: URL(filePath: file))
-        let place = try #require(content.firstRange(of: Data("first".utf8))).lowerBound
-        try overwrite(file, place, content[place] ^ 1)
+        let index = try #require(content.firstRange(of: Data("first".utf8))).lowerBound
+        try overwrite(file, index, content[index] ^ 1)
         batch = EngineBatch()
         batch.put(long + [2], Bytes("second".utf8))
         try engine.apply(batch)
@@ -234,9 +234,9 @@ private final class CountedPace: ScrubRateLimiter {
         #expect(opened > 0 && refused > 0)
     }
 
-    private func overwrite(_ path: String, _ place: Int, _ byte: UInt8) throws {
+    private func overwrite(_ path: String, _ index: Int, _ byte: UInt8) throws {
         let file = try FileHandle(forUpdating: URL(filePath: path))
-        try file.seek(toOffset: UInt64(place))
+        try file.seek(toOffset: UInt64(index))
         try file.write(contentsOf: Data([byte]))
         try file.close()
     }

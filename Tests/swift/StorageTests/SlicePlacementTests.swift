@@ -97,12 +97,12 @@ import Testing
         options.transactionBytesMax = 8 * Int(getpagesize())
         let engine = try BTreeEngine(path: directory.path + "/engine", options: options)
         defer { engine.close() }
-        #expect(engine.statistics.roomBytes == .max)
+        #expect(engine.statistics.spaceBytes == .max)
         try engine.ingest(slice(0))
         try engine.ingest(slice(1))
         let error = #expect(throws: DatabaseError.self) { try engine.ingest(slice(2)) }
         #expect(error?.fault == .full)
-        #expect(engine.statistics.roomBytes < 300_000)
+        #expect(engine.statistics.spaceBytes < 300_000)
         let kept = try engine.records(from: [5, 2]).map { Int($0.key[2]) }
         #expect(!kept.isEmpty)
         #expect(kept == Array(kept.indices))
@@ -110,7 +110,7 @@ import Testing
         batch.deleteRange([5], [6])
         try engine.apply(batch)
         try engine.checkpoint()
-        #expect(engine.statistics.roomBytes == .max)
+        #expect(engine.statistics.spaceBytes == .max)
     }
 
     @Test func aTreeClearsLargeRangesInParts() throws {

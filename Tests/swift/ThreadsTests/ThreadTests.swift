@@ -48,17 +48,17 @@ import Threads
 
     @Test func eachSignalOfASemaphoreEndsOneWait() throws {
         let semaphore = Semaphore()
-        let answers = Semaphore()
+        let responses = Semaphore()
         let count = Atomic(0)
         let thread = try NamedThread(name: "counter") {
             for _ in 0..<100 {
                 semaphore.wait()
                 count.add(1, ordering: .relaxed)
-                answers.signal()
+                responses.signal()
             }
         }
         for _ in 0..<100 { semaphore.signal() }
-        for _ in 0..<100 { answers.wait() }
+        for _ in 0..<100 { responses.wait() }
         thread.join()
         let counted = count.load(ordering: .relaxed)
         #expect(counted == 100)

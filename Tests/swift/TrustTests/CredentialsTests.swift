@@ -191,7 +191,7 @@ import Testing
     @Test func aTokenLeadsToAnotherCluster() throws {
         var credentials = try admitted()
         #expect(credentials.learn(authorities.state(50)) == true)
-        let other = Authorities(seal: Bytes(repeating: 2, count: RootSecret.secretByteCount))
+        let other = Authorities(rootSecret: Bytes(repeating: 2, count: RootSecret.secretByteCount))
         let (claim, state) = (Credentials.Claim.token(other.token()), other.state(3))
         try credentials.take(
             try other.admission(credentials.request(claim), at: now, state: state), claim)
@@ -227,13 +227,13 @@ import Testing
     // MARK: Controllers
 
     private func founding(
-        _ name: String, seal: Bytes? = TrustTests.seal, alone: Bool = false
+        _ name: String, rootSecret: Bytes? = TrustTests.rootSecret, alone: Bool = false
     ) throws -> (Credentials, TemporaryDirectory) {
         let own = TemporaryDirectory()
         var settings = own.settings(Identity(.controller, name))
-        if let seal {
-            own.write("seal", RootSecretText.encode(seal))
-            settings.seal = own.path + "/seal"
+        if let rootSecret {
+            own.write("seal", RootSecretText.encode(rootSecret))
+            settings.rootSecretFile = own.path + "/seal"
         }
         (settings.foundsClosed, settings.foundsAlone) = (true, alone)
         return (try Credentials(settings), own)
@@ -254,14 +254,14 @@ import Testing
     }
 
     @Test func severalFoundersNeedTheSameSeal() throws {
-        #expect { try founding("controller-1", seal: nil) } throws: {
+        #expect { try founding("controller-1", rootSecret: nil) } throws: {
             "\($0)".contains("openssl rand -hex 32")
         }
-        let (alone, own) = try founding("controller-1", seal: nil, alone: true)
-        let drawn = try #require(alone.content.seal)
+        let (alone, own) = try founding("controller-1", rootSecret: nil, alone: true)
+        let drawn = try #require(alone.content.rootSecret)
         // Durable before anything is signed by it.
         #expect(RootSecretText.decode(own.copyOfSecurity("seal")) == drawn)
-        #expect(try Credentials(alone.settings).content.seal == drawn)
+        #expect(try Credentials(alone.settings).content.rootSecret == drawn)
     }
 
     @Test func whoReadsTheSealNextToItJoinsWithoutAToken() throws {

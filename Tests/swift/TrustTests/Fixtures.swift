@@ -12,7 +12,7 @@ import WireProtocol
 
 @testable import Trust
 
-let seal = Bytes(repeating: 1, count: RootSecret.secretByteCount)
+let rootSecret = Bytes(repeating: 1, count: RootSecret.secretByteCount)
 let quietLog = Log(program: "test", format: .json, level: .error, descriptor: -1).component("test")
 
 /// Milliseconds since 1970, as all in this module has them.
@@ -25,10 +25,10 @@ extension UInt64 {
 
 /// A cluster's authority, and what its controllers say.
 struct Authorities {
-    var seal = TrustTests.seal
+    var rootSecret = TrustTests.rootSecret
     var number: UInt32 = 1
 
-    var signer: Signer { Signer(seal: seal, number: number) }
+    var signer: Signer { Signer(rootSecret: rootSecret, number: number) }
 
     func state(
         _ number: UInt64 = 1, _ mode: SecurityMode = .require, revocations: [Revocation] = []
@@ -87,15 +87,15 @@ final class AdmittingController: ConnectionSecurity, RPCConnectionDelegate {
     /// What everybody hears who does not ask for a certificate.
     var objection: DatabaseError?
     /// Nil: hangs up before it answers.
-    var answer: (AdmissionRequest) throws -> Result<Admission, DatabaseError>?
+    var response: (AdmissionRequest) throws -> Result<Admission, DatabaseError>?
     private let transport: RPCTransport
     private var server: RPCServer?
 
     init(
         _ authorities: Authorities, loop: EventLoop,
-        _ answer: @escaping (AdmissionRequest) throws -> Result<Admission, DatabaseError>?
+        _ response: @escaping (AdmissionRequest) throws -> Result<Admission, DatabaseError>?
     ) throws {
-        self.answer = answer
+        self.response = response
         let (key, now) = (PrivateKey(), Int64(time(nil)))
         let certificate = authorities.signer.sign(
             Identity(.controller, "controller-1"), publicKey: key.publicKey, serial: 1,
@@ -126,7 +126,7 @@ final class AdmittingController: ConnectionSecurity, RPCConnectionDelegate {
         let request = try AdmissionRequest(from: &reader)
         requests.append(request)
         let answered: Result<Admission, DatabaseError>?
-        do { answered = try answer(request) } catch {
+        do { answered = try response(request) } catch {
             throw DatabaseError(.malformed, "\(error)")
         }
         guard let answered else { return connection.close() }

@@ -97,7 +97,7 @@ private final class FullAtFirst: Sendable {
 
     @Test func whoeverDiesMeanwhileTheSameKeyAsksAgain() throws {
         let controller = try AdmittingController(authorities, loop: loop) { _ in nil }
-        controller.answer = { [authorities, unowned controller] request in
+        controller.response = { [authorities, unowned controller] request in
             controller.requests.count < 3
                 ? nil : .success(try authorities.admission(request, at: wallClock()))
         }
@@ -152,7 +152,7 @@ private final class FullAtFirst: Sendable {
     }
 
     @Test func noSecretLeavesForAnotherCluster() throws {
-        let other = Authorities(seal: Bytes(repeating: 2, count: RootSecret.secretByteCount))
+        let other = Authorities(rootSecret: Bytes(repeating: 2, count: RootSecret.secretByteCount))
         let controller = try AdmittingController(other, loop: loop) { _ in nil }
         let keyring = try keyring(directory.settings(token: authorities.token()))
         keyring.start { [controller.address] }

@@ -10,9 +10,9 @@ import Testing
     @Test func oneCauseIsToldOnceWithWhatHelps() {
         var refusals = RepeatedRefusals()
         for second in 1...2 as ClosedRange<UInt64> {
-            refusals.note("h", "revoked", now: seconds(second))
-            refusals.note("h", "revoked; ask for a token", now: seconds(second))
-            refusals.note("other", "revoked", now: seconds(second))
+            refusals.record("h", "revoked", now: seconds(second))
+            refusals.record("h", "revoked; ask for a token", now: seconds(second))
+            refusals.record("other", "revoked", now: seconds(second))
         }
         let told = refusals.list(now: seconds(3))
         #expect(told.map(\.host) == ["h"])

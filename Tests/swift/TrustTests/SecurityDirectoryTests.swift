@@ -59,7 +59,7 @@ private final class Life: Sendable {
         content.chain = [Certificate(der: admission.certificate)!, authorities.signer.certificate]
         content.hostChain = content.chain
         content.state = admission.state
-        content.seal = seal
+        content.rootSecret = rootSecret
         return content
     }
 
@@ -84,7 +84,8 @@ private final class Life: Sendable {
             if !found.content.chain.isEmpty {
                 #expect(found.content.chain.map(\.der) == wanted.chain.map(\.der))
                 #expect(found.content.hostChain.map(\.der) == wanted.hostChain.map(\.der))
-                #expect(found.content.state == wanted.state && found.content.seal == seal)
+                #expect(
+                    found.content.state == wanted.state && found.content.rootSecret == rootSecret)
             }
             if !life.isOver {
                 #expect(!found.content.chain.isEmpty, "it lived to the end")
@@ -180,12 +181,15 @@ private final class Life: Sendable {
     }
 
     @Test func sealsAreTextThatPeopleHandOn() {
-        let text = RootSecretText.encode(seal)
-        #expect(RootSecretText.decode(text) == seal)
+        let text = RootSecretText.encode(rootSecret)
+        #expect(RootSecretText.decode(text) == rootSecret)
         #expect(
             RootSecretText.decode(
-                Bytes(" \(String(decoding: text, as: UTF8.self).uppercased())\r\n".utf8)) == seal)
-        #expect(RootSecretText.decode(RootSecretText.encode(seal + seal)) == seal + seal)
+                Bytes(" \(String(decoding: text, as: UTF8.self).uppercased())\r\n".utf8))
+                == rootSecret)
+        #expect(
+            RootSecretText.decode(RootSecretText.encode(rootSecret + rootSecret)) == rootSecret
+                + rootSecret)
         for wrong in [
             "", "01", String(repeating: "0", count: 63), String(repeating: "g", count: 64),
         ] {

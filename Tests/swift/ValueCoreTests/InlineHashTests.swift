@@ -111,7 +111,7 @@ import ValueCore
                     StoredValue(deadline: $0.deadline, content: raw($0.content))
                 }
                 let expected = try update.apply(to: present, at: names.now, isField: true)
-                #expect(outcome.fields[index] == expected.answer)
+                #expect(outcome.fields[index] == expected.response)
                 switch expected.effect {
                 case .unchanged: break
                 case .removed: model.fields[name] = nil
@@ -208,7 +208,7 @@ import ValueCore
         var names = Names()
         func isLarge(_ name: String, _ change: ValueUpdate.Change) throws -> Bool {
             try names.apply(.fields([FieldUpdate(raw(name), ValueUpdate(change))]), to: "h")
-                .answer.isLarge
+                .response.isLarge
         }
         // With the name and the counts of a field.
         let most = raw(Bytes(repeating: 0x61, count: Limits.smallHashBytes - 5))

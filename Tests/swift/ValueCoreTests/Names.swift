@@ -82,7 +82,7 @@ struct Names {
             let question = TTLQuery(
                 asksMoment: command.contains("TIME"), inSeconds: !command.hasPrefix("P"),
                 isField: false)
-            return "\(try question.answer(try found(name), at: now))"
+            return "\(try question.response(try found(name), at: now))"
         case "RENAME", "COPY":
             guard let value = try found(name) else {
                 return command == "COPY" ? "0" : "ERR no such key"
@@ -93,21 +93,22 @@ struct Names {
             if command == "RENAME", other != name {
                 try apply(.value(ValueUpdate(.remove)), to: name)
             }
-            return command == "COPY" ? (outcome.answer.isMet ? "1" : "0") : "OK"
+            return command == "COPY" ? (outcome.response.isMet ? "1" : "0") : "OK"
         default: break
         }
 
         let update = try Self.update(command, &words, at: now)
-        let answer = try apply(.value(update), to: name).answer
+        let response = try apply(.value(update), to: name).response
         switch command {
-        case "SET" where !update.options.contains(.answersValue): return answer.isMet ? "OK" : "nil"
-        case "SET", "GETSET", "GETDEL", "GETEX", "INCRBYFLOAT": return Self.text(answer.value)
-        case "SETNX": return answer.isMet ? "1" : "0"
-        case "DEL": return answer.existed ? "1" : "0"
-        case "PERSIST": return answer.persistReply == 1 ? "1" : "0"
+        case "SET" where !update.options.contains(.answersValue):
+            return response.isMet ? "OK" : "nil"
+        case "SET", "GETSET", "GETDEL", "GETEX", "INCRBYFLOAT": return Self.text(response.value)
+        case "SETNX": return response.isMet ? "1" : "0"
+        case "DEL": return response.existed ? "1" : "0"
+        case "PERSIST": return response.persistReply == 1 ? "1" : "0"
         case "APPEND", "SETRANGE", "INCRBY", "DECRBY":
-            return String(decoding: answer.value ?? [], as: UTF8.self)
-        default: return answer.expireReply > 0 ? "1" : "0"
+            return String(decoding: response.value ?? [], as: UTF8.self)
+        default: return response.expireReply > 0 ? "1" : "0"
         }
     }
 
@@ -130,7 +131,7 @@ struct Names {
                 asksMoment: command.contains("TIME"), inSeconds: !command.hasPrefix("HP"),
                 isField: true)
             return try words.dropFirst(2).map { (field) throws(DatabaseError) in
-                "\(try question.answer(try hash?.value(of: raw(field), at: now), at: now))"
+                "\(try question.response(try hash?.value(of: raw(field), at: now), at: now))"
             }.joined(separator: " ")
         default: break
         }
@@ -175,17 +176,17 @@ struct Names {
         }
 
         let outcome = try apply(.fields(updates, options), to: name)
-        let answers = outcome.fields
+        let responses = outcome.fields
         switch command {
-        case "HSET": return "\(answers.count { !$0.existed })"
-        case "HSETNX": return answers[0].isMet ? "1" : "0"
-        case "HSETEX": return outcome.answer.isMet ? "1" : "0"
-        case "HDEL": return "\(answers.count { $0.existed })"
-        case "HINCRBY": return String(decoding: answers[0].value ?? [], as: UTF8.self)
+        case "HSET": return "\(responses.count { !$0.existed })"
+        case "HSETNX": return responses[0].isMet ? "1" : "0"
+        case "HSETEX": return outcome.response.isMet ? "1" : "0"
+        case "HDEL": return "\(responses.count { $0.existed })"
+        case "HINCRBY": return String(decoding: responses[0].value ?? [], as: UTF8.self)
         case "HINCRBYFLOAT", "HGETEX", "HGETDEL":
-            return answers.map { Self.text($0.value) }.joined(separator: " ")
-        case "HPERSIST": return answers.map { "\($0.persistReply)" }.joined(separator: " ")
-        default: return answers.map { "\($0.expireReply)" }.joined(separator: " ")
+            return responses.map { Self.text($0.value) }.joined(separator: " ")
+        case "HPERSIST": return responses.map { "\($0.persistReply)" }.joined(separator: " ")
+        default: return responses.map { "\($0.expireReply)" }.joined(separator: " ")
         }
     }
 

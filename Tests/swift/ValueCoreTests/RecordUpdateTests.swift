@@ -88,7 +88,7 @@ import ValueCore
         names.now = names.now + 10
         #expect(try names.apply(.expire, to: "h").effect == .unchanged)
         names.now = names.now + 1
-        #expect(try names.apply(.expire, to: "h").answer.existed)
+        #expect(try names.apply(.expire, to: "h").response.existed)
         #expect(names.records["h"] == NewValue(kind: .hash, content: [1, 2, 0x62, 0x32]))
         #expect(try names.apply(.expire, to: "h").effect == .unchanged)
     }

@@ -26,8 +26,8 @@ struct Transcript: CustomTestStringConvertible {
                 continue
             }
             let parts = line.split(separator: " ->", maxSplits: 1).map(String.init)
-            let answer = names.call(parts[0])
-            #expect(answer == parts[1].dropFirst(), "\(parts[0])")
+            let response = names.call(parts[0])
+            #expect(response == parts[1].dropFirst(), "\(parts[0])")
         }
     }
 

@@ -126,28 +126,28 @@ import ValueCore
     }
 
     @Test func answersComeAsTheyWere() throws {
-        var answers: [ValueAnswer] = []
+        var responses: [ValueResponse] = []
         for flags in 0..<16 {
             for value in [nil, [], [1, 2]] as [Bytes?] {
-                var answer = ValueAnswer(existed: flags & 1 != 0)
-                answer.isMet = flags & 2 != 0
-                answer.isOver = flags & 4 != 0
-                answer.isLarge = flags & 8 != 0
-                answer.value = value
-                answers.append(answer)
+                var response = ValueResponse(existed: flags & 1 != 0)
+                response.isMet = flags & 2 != 0
+                response.isOver = flags & 4 != 0
+                response.isLarge = flags & 8 != 0
+                response.value = value
+                responses.append(response)
             }
         }
-        for answer in answers {
+        for response in responses {
             var writer = ByteWriter()
-            answer.encode(into: &writer)
+            response.encode(into: &writer)
             let read = try ByteReader.decode(writer.bytes) { (reader) throws(DatabaseError) in
-                try ValueAnswer(from: &reader)
+                try ValueResponse(from: &reader)
             }
-            #expect(read == answer)
+            #expect(read == response)
         }
         #expect(throws: DatabaseError.self) {
             try ByteReader.decode([16, 0]) { (reader) throws(DatabaseError) in
-                try ValueAnswer(from: &reader)
+                try ValueResponse(from: &reader)
             }
         }
     }

@@ -16,7 +16,7 @@ import ValueCore
         #expect(there.effect == .put(NewValue(deadline: time, content: Bytes("2".utf8))))
         let gone = try increment.apply(to: value(until: 999), at: time, isField: false)
         #expect(gone.effect == .put(NewValue(content: Bytes("1".utf8))))
-        #expect(there.answer.existed && !gone.answer.existed)
+        #expect(there.response.existed && !gone.response.existed)
     }
 
     @Test(arguments: [Lifetime.lasting(0), .until(Timestamp(milliseconds: 1_000))])
@@ -24,7 +24,7 @@ import ValueCore
         for update in [ValueUpdate(.keep, lifetime), ValueUpdate(.set(raw("2")), lifetime)] {
             let outcome = try update.apply(to: value(until: 5_000), at: time, isField: false)
             #expect(outcome.effect == .removed)
-            #expect(outcome.answer.isOver && outcome.answer.expireReply == 2)
+            #expect(outcome.response.isOver && outcome.response.expireReply == 2)
         }
     }
 
@@ -75,7 +75,7 @@ import ValueCore
         }
         let last = ValueUpdate(.overwrite(offset: UInt32(Limits.valueBytesMax - 1), raw("1")))
         #expect(
-            try last.apply(to: most, at: time, isField: false).answer.value
+            try last.apply(to: most, at: time, isField: false).response.value
                 == Bytes("\(Limits.valueBytesMax)".utf8))
     }
 }

@@ -62,7 +62,7 @@ import WireProtocol
         for addresses in [[], ["10.0.0.1:6379"], ["10.0.0.1:6379", "10.0.0.1:8080"]] {
             let hello = Hello(
                 role: .router, cluster: 7, name: "router-1", addresses: addresses, version: "9.8",
-                levels: FormatVersionRange(lowest: 3, highest: 5))
+                formatVersions: FormatVersionRange(lowest: 3, highest: 5))
             var writer = ByteWriter()
             hello.append(to: &writer)
             #expect(try decode(writer.bytes) == hello)
@@ -82,7 +82,7 @@ import WireProtocol
         }
         let hello = Hello(
             role: .node, cluster: 7, node: NodeID(1), expects: NodeID(2), name: "node-1",
-            levels: .first)
+            formatVersions: .first)
         #expect(try decode(writer.bytes) == hello)
     }
 
@@ -90,46 +90,46 @@ import WireProtocol
         try frame.withUnsafeBytes { buffer in
             let frame = try #require(try Frame.parse(buffer))
             var reader = ByteReader(frame.body)
-            return try Hello(from: &reader, levels: frame.levels)
+            return try Hello(from: &reader, formatVersions: frame.levels)
         }
     }
 
     /// The first release reads the fields that it knows, and nothing behind them.
     @Test func whatControllersSayOfLevelsStandsBehindTheRest() throws {
-        func encoded(_ standing: ControllerStanding) -> Bytes {
+        func encoded(_ role: ControllerRole) -> Bytes {
             var writer = ByteWriter()
-            standing.encode(into: &writer)
+            role.encode(into: &writer)
             return writer.take()
         }
         var writer = ByteWriter()
         writer.write(true)
         writer.write("controller-1")
         writer.write("10.0.0.1:7300")
-        var standing = ControllerStanding(
-            isActing: true, acting: "controller-1", address: "10.0.0.1:7300")
-        #expect(encoded(standing) == writer.bytes)
-        standing.levels = .init(term: Term(7), inForce: .second)
-        #expect(encoded(standing).starts(with: writer.bytes))
-        let decoded = try ByteReader.decode(encoded(standing)) { (reader) throws(DatabaseError) in
-            try ControllerStanding(from: &reader)
+        var role = ControllerRole(
+            isActive: true, activeController: "controller-1", address: "10.0.0.1:7300")
+        #expect(encoded(role) == writer.bytes)
+        role.formatVersions = .init(term: Term(7), finalized: .second)
+        #expect(encoded(role).starts(with: writer.bytes))
+        let decoded = try ByteReader.decode(encoded(role)) { (reader) throws(DatabaseError) in
+            try ControllerRole(from: &reader)
         }
-        #expect(decoded == standing)
-        standing.takesClientHeat = true
-        for (bytes, takes) in [(encoded(standing), true), (encoded(standing).dropLast(), false)] {
+        #expect(decoded == role)
+        role.takesClientHeat = true
+        for (bytes, takes) in [(encoded(role), true), (encoded(role).dropLast(), false)] {
             let read = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
-                try ControllerStanding(from: &reader)
+                try ControllerRole(from: &reader)
             }
-            #expect(read.takesClientHeat == takes && read.levels == standing.levels)
+            #expect(read.takesClientHeat == takes && read.formatVersions == role.formatVersions)
             #expect(read.copyRate == nil)
         }
-        let withoutLimit = encoded(standing)
+        let withoutLimit = encoded(role)
         for limit: UInt64 in [0, 4_096] {
-            standing.copyRate = limit
-            #expect(encoded(standing).starts(with: withoutLimit))
-            let read = try? ByteReader.decode(encoded(standing)) { (reader) throws(DatabaseError) in
-                try ControllerStanding(from: &reader)
+            role.copyRate = limit
+            #expect(encoded(role).starts(with: withoutLimit))
+            let read = try? ByteReader.decode(encoded(role)) { (reader) throws(DatabaseError) in
+                try ControllerRole(from: &reader)
             }
-            #expect(read == (limit == 0 ? nil : standing))
+            #expect(read == (limit == 0 ? nil : role))
         }
     }
 
@@ -185,13 +185,15 @@ import WireProtocol
 
     /// The first release ends the connection over a message that it does not know.
     @Test func olderNodesGetHeartbeatsThatTheyKnow() {
-        func encoded(heard: UInt64?, isBrief: Bool = false, for level: FormatVersion) -> Bytes {
+        func encoded(heard: UInt64?, isBrief: Bool = false, for formatVersion: FormatVersion)
+            -> Bytes
+        {
             let message = Message.heartbeat(
                 term: Term(3), commit: LogIndex(4), sentAt: Instant(nanoseconds: 9), round: 2,
                 heard: heard, isBrief: isBrief)
             var writer = ByteWriter()
             PeerMessage(group: GroupID(1), from: ReplicaID(2), to: ReplicaID(3), message: message)
-                .encode(into: &writer, for: level)
+                .encode(into: &writer, for: formatVersion)
             return writer.take()
         }
         let (plain, stamped) = (encoded(heard: nil, for: .fourth), encoded(heard: 7, for: .fourth))
@@ -209,7 +211,7 @@ import WireProtocol
                 var reader = ByteReader(buffer)
                 _ = try? PeerMessage(from: &reader)
                 reader = ByteReader(buffer)
-                _ = try? Hello(from: &reader, levels: nil)
+                _ = try? Hello(from: &reader, formatVersions: nil)
                 reader = ByteReader(buffer)
                 _ = try? Response(from: &reader)
                 _ = try? Frame.parse(buffer)

@@ -42,9 +42,9 @@ struct Failure: Error {
         case .malformed: code = .failure
         case .notFound: code = .refused
         case .newer: code = .newer
-        case .answered(let answer):
-            code = Self.exitCode(of: answer)
-            isMissingTable = answer == .tableNotFound
+        case .answered(let response):
+            code = Self.exitCode(of: response)
+            isMissingTable = response == .tableNotFound
         }
     }
 

@@ -10,7 +10,7 @@ protocol ControllerSelfReport: Decodable {
 }
 
 extension ControllersView: ControllerSelfReport {}
-extension HomeView: ControllerSelfReport {}
+extension MetadataBackendView: ControllerSelfReport {}
 
 /// The response of one controller, or the reason that there is none.
 struct ControllerResponse<Body: Decodable> {

@@ -8,7 +8,7 @@ import Threads
 
 struct NodeCensus {
     /// The inventories of the nodes that responded.
-    private(set) var holdings: [NodeHoldings] = []
+    private(set) var inventories: [NodeInventory] = []
     /// Addresses that did not, and why.
     private(set) var failures: [(address: String, reason: String)] = []
     /// Some nodes did not respond because authentication failed on either side.
@@ -22,7 +22,7 @@ struct NodeCensus {
     /// Asks the nodes at `addresses`, and every further one that they know of.
     init(_ addresses: [String], as identity: ClientIdentity?, timeout: Double) {
         var queried: Set<String> = [""]
-        var seen: Set<NodeHoldings.RemotePeer> = []
+        var seen: Set<NodeInventory.RemotePeer> = []
         var waiting = addresses.filter { queried.insert($0).inserted }
         while !waiting.isEmpty {
             let (done, all) = (queried.count - 1 - waiting.count, queried.count - 1)
@@ -33,9 +33,9 @@ struct NodeCensus {
             var known: [String] = []
             for (address, response) in zip(waiting, responses) {
                 switch response {
-                case .success(let holding):
-                    if seen.insert(holding.speaker).inserted { holdings.append(holding) }
-                    for node in holding.nodes where queried.insert(node.rpcAddress).inserted {
+                case .success(let inventory):
+                    if seen.insert(inventory.speaker).inserted { inventories.append(inventory) }
+                    for node in inventory.nodes where queried.insert(node.rpcAddress).inserted {
                         known.append(node.rpcAddress)
                     }
                 case .failure(let error):
@@ -46,16 +46,16 @@ struct NodeCensus {
             waiting = known
         }
         ProgressLine.clear()
-        holdings.sort { ($0.cluster, $0.node.id) < ($1.cluster, $1.node.id) }
+        inventories.sort { ($0.cluster, $0.node.id) < ($1.cluster, $1.node.id) }
         fingerprint = essence
     }
 
     private static func query(
         _ address: String, _ identity: ClientIdentity?, timeout: Double
-    ) -> Result<NodeHoldings, ClientError> {
+    ) -> Result<NodeInventory, ClientError> {
         do throws(ClientError) {
             return .success(
-                try NodeConnection.holdings(
+                try NodeConnection.inventory(
                     address: address, identity: identity, deadline: Deadline(seconds: timeout)))
         } catch {
             return .failure(error)
@@ -72,7 +72,7 @@ struct NodeCensus {
             usleep(500_000)
             let before = census.fingerprint
             // Never two of them: each may be as large as the map of the cluster, several times.
-            census.holdings = []
+            census.inventories = []
             census = NodeCensus(addresses, as: identity, timeout: timeout)
             if census.fingerprint == before { break }
         }
@@ -82,19 +82,20 @@ struct NodeCensus {
     /// A hash of the inventories without their applied indexes, which always grow.
     private var essence: Int {
         var hasher = Hasher()
-        for var holding in holdings {
-            for index in holding.replicas.indices { holding.replicas[index].applied = .none }
-            hasher.combine(holding)
+        for var inventory in inventories {
+            for index in inventory.replicas.indices { inventory.replicas[index].applied = .none }
+            hasher.combine(inventory)
         }
         return hasher.finalize()
     }
 
     var json: JSONValue {
         .array(
-            holdings.map { holding in
+            inventories.map { inventory in
                 [
-                    "name": .string(holding.node.name), "address": .string(holding.node.rpcAddress),
-                    "replicas": .integer(Int64(holding.replicas.count)), "error": .null,
+                    "name": .string(inventory.node.name),
+                    "address": .string(inventory.node.rpcAddress),
+                    "replicas": .integer(Int64(inventory.replicas.count)), "error": .null,
                 ]
             }
                 + failures.map {
@@ -103,7 +104,7 @@ struct NodeCensus {
     }
 }
 
-extension NodeHoldings {
+extension NodeInventory {
     fileprivate struct RemotePeer: Hashable {
         var cluster: UInt64
         var node: NodeID

@@ -59,7 +59,7 @@ public struct ControllersView: Codable, Sendable {
     public var controllers: [ControllerView]
 
     public init(
-        name: String, rpc: String, role: String, term: UInt64, form: String, acting: Bool,
+        name: String, rpc: String, role: String, term: UInt64, form: String, isActive: Bool,
         obstacle: String? = nil, leader: Nullable<String>, applied: UInt64, commit: UInt64,
         controllers: [ControllerView]
     ) {
@@ -68,7 +68,7 @@ public struct ControllersView: Codable, Sendable {
         self.role = role
         self.term = term
         self.form = form
-        self.acting = acting
+        self.acting = isActive
         self.obstacle = obstacle
         self.leader = leader
         self.applied = applied

@@ -42,7 +42,7 @@ extension API {
     }
 
     public struct ListEvents: APIRequest, SubjectRequest, TimeRangeRequest {
-        public typealias Response = StoryView
+        public typealias Response = TimelineView
         public static let endpoint = Endpoint(
             "story", .viewer, .reads, "List entries of the event log")
         public var table: String?
@@ -120,7 +120,7 @@ public struct EventView: Codable, Sendable {
     }
 }
 
-public struct StoryEntryView: Codable, Sendable {
+public struct TimelineEntryView: Codable, Sendable {
     /// Milliseconds since 1970.
     public var at: UInt64
     /// The time of the last step, if that is later.
@@ -159,14 +159,14 @@ public struct StoryEntryView: Codable, Sendable {
     }
 }
 
-public struct StoryView: Codable, Sendable {
-    public var entries: [StoryEntryView]
+public struct TimelineView: Codable, Sendable {
+    public var entries: [TimelineEntryView]
     /// Earlier entries that the limit cut off.
     public var omitted: Int
     /// Echoes the search terms, which an older controller ignores.
     public var words: String?
 
-    public init(entries: [StoryEntryView], omitted: Int, words: String? = nil) {
+    public init(entries: [TimelineEntryView], omitted: Int, words: String? = nil) {
         self.entries = entries
         self.omitted = omitted
         self.words = words

@@ -24,7 +24,7 @@ extension API {
     }
 
     public struct ShowMetadataBackend: APIRequest {
-        public typealias Response = HomeView
+        public typealias Response = MetadataBackendView
         public static let endpoint = Endpoint(
             "metadata.home", .viewer, .reads, "Show the metadata backend of this controller",
             isServedByStandby: true)
@@ -121,7 +121,7 @@ public struct MigrationView: Codable, Sendable {
 }
 
 /// The metadata backend of one controller.
-public struct HomeView: Codable, Sendable {
+public struct MetadataBackendView: Codable, Sendable {
     public var name: String
     /// The backend in use.
     public var form: String
@@ -142,14 +142,14 @@ public struct HomeView: Codable, Sendable {
     public var marked: UInt64?
 
     public init(
-        name: String, form: String, configured: String, acting: Bool, obstacle: String? = nil,
+        name: String, form: String, configured: String, isActive: Bool, obstacle: String? = nil,
         cluster: String, revision: UInt64, move: MoveView? = nil, moveBytes: String? = nil,
         migration: MigrationView? = nil, staleness: String? = nil, marked: UInt64? = nil
     ) {
         self.name = name
         self.form = form
         self.configured = configured
-        self.acting = acting
+        self.acting = isActive
         self.obstacle = obstacle
         self.cluster = cluster
         self.revision = revision

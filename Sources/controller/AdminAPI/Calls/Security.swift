@@ -121,7 +121,7 @@ extension API {
     }
 
     public struct ShareRootSecret: APIRequest {
-        public typealias Response = SealView
+        public typealias Response = RootSecretView
         public static let endpoint = Endpoint(
             "security.keep", .admin, .reads, "Pass the CA root secret to another controller",
             isServedByStandby: true, isInternal: true)
@@ -280,7 +280,7 @@ public struct JoinTokenView: Codable, Sendable {
 }
 
 /// One controller's progress in receiving security changes.
-public struct SealView: Codable, Sendable {
+public struct RootSecretView: Codable, Sendable {
     public var name: String
     /// The version of its security state.
     public var number: UInt64

@@ -112,13 +112,13 @@ public struct ControllerView: Codable, Sendable {
     public var problem: String?
 
     public init(
-        name: String, rpc: String, admin: String, acting: Bool, term: UInt64, role: String,
+        name: String, rpc: String, admin: String, isActive: Bool, term: UInt64, role: String,
         reachable: Bool, lag: UInt64, state: String, problem: String? = nil
     ) {
         self.name = name
         self.rpc = rpc
         self.admin = admin
-        self.acting = acting
+        self.acting = isActive
         self.term = term
         self.role = role
         self.reachable = reachable

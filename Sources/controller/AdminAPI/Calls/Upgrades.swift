@@ -43,7 +43,7 @@ public struct UpgradeView: Codable, Sendable {
 
         public init(
             name: String, kind: String, version: Nullable<String>, lowest: Nullable<UInt8>,
-            highest: Nullable<UInt8>, up: Bool, acting: Bool, obstacle: Nullable<String>
+            highest: Nullable<UInt8>, up: Bool, isActive: Bool, obstacle: Nullable<String>
         ) {
             self.name = name
             self.kind = kind
@@ -51,7 +51,7 @@ public struct UpgradeView: Codable, Sendable {
             self.lowest = lowest
             self.highest = highest
             self.up = up
-            self.acting = acting
+            self.acting = isActive
             self.obstacle = obstacle
         }
     }
@@ -69,13 +69,13 @@ public struct UpgradeView: Codable, Sendable {
 
     public init(
         summary: String, level: UInt8, next: Nullable<UInt8>, phase: String,
-        risesAt: Nullable<UInt64>, daemons: [Daemon]
+        finalizesAt: Nullable<UInt64>, daemons: [Daemon]
     ) {
         self.summary = summary
         self.level = level
         self.next = next
         self.phase = phase
-        self.risesAt = risesAt
+        self.risesAt = finalizesAt
         self.daemons = daemons
     }
 }

@@ -149,13 +149,13 @@ public struct WhoView: Codable, Sendable {
     public var without: [SkippedDaemonView]?
 
     public init(
-        seconds: Double, operations: Double, answers: Nullable<ResponseStatisticsView>,
+        seconds: Double, operations: Double, responses: Nullable<ResponseStatisticsView>,
         tables: [Table], clients: [Client], commands: [Command], largestKeys: [Key],
         growingKeys: [Key], without: [SkippedDaemonView]? = nil
     ) {
         self.seconds = seconds
         self.operations = operations
-        self.answers = answers
+        self.answers = responses
         self.tables = tables
         self.clients = clients
         self.commands = commands

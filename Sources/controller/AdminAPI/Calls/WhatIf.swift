@@ -28,13 +28,13 @@ public struct ClusterCopyView: Codable, Sendable {
     public var leaderless: JSONValue?
 
     public init(
-        copy: String, bytes: Int, controllers: [String], acting: String, live: [String],
+        copy: String, bytes: Int, controllers: [String], activeController: String, live: [String],
         needed: Int, leaderless: JSONValue? = nil
     ) {
         self.copy = copy
         self.bytes = bytes
         self.controllers = controllers
-        self.acting = acting
+        self.acting = activeController
         self.live = live
         self.needed = needed
         self.leaderless = leaderless

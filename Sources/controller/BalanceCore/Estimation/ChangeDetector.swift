@@ -97,7 +97,7 @@ struct ChangeDetector: Sendable {
     }
 
     /// `whole` is the estimated load of the source before the handover.
-    mutating func note(_ handover: RunningMoves.Handover, of whole: Load, now: Instant) {
+    mutating func record(_ handover: RunningMoves.Handover, of whole: Load, now: Instant) {
         var source = baselines[handover.source] ?? Baseline()
         var receiver = baselines[handover.receiver] ?? Baseline()
         let part = source.load.scaled(

@@ -32,7 +32,7 @@ struct ShardWatch: Sendable {
                 var entry = Entry(epoch: shard.epoch, since: now)
                 if let known = entries[shard.id], known.epoch == shard.epoch { entry = known }
                 if shard.load.follower > 0, let key = source.keys(of: shard.id).cuts.last?.key {
-                    Self.note(key, in: &entry, now: now)
+                    Self.record(key, in: &entry, now: now)
                 }
                 watched[shard.id] = entry
             }
@@ -40,7 +40,7 @@ struct ShardWatch: Sendable {
         entries = watched
     }
 
-    private static func note(_ key: Bytes, in entry: inout Entry, now: Instant) {
+    private static func record(_ key: Bytes, in entry: inout Entry, now: Instant) {
         let order = compareBytes(key, entry.greatest)
         if order > 0, !entry.greatest.isEmpty {
             entry.rises += 1

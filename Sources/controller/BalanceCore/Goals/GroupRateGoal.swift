@@ -65,9 +65,11 @@ struct GroupRateGoal: Goal {
         }
     }
 
-    mutating func note(_ impasse: Impasse) { excesses[impasse.group]?.obstacle = impasse.obstacle }
+    mutating func record(_ impasse: Impasse) {
+        excesses[impasse.group]?.obstacle = impasse.obstacle
+    }
 
-    mutating func noteChangedShards(in group: GroupID, now: Instant) {
+    mutating func recordChangedShards(in group: GroupID, now: Instant) {
         // What is left of bursts must be averaged again, or the group would be split to fit their peak.
         guard let excess = excesses.removeValue(forKey: group), !excess.hasPaused else { return }
         excesses[group] = Excess(

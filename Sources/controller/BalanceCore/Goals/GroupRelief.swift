@@ -86,7 +86,7 @@ struct GroupRelief {
         // Shards that fit into an existing group first; the others would go to a new one.
         func rank(_ shard: LoadedShard) -> (Int, Int) {
             let moved = shard.load.requests
-            guard let least, hasRoom(least, for: moved) else {
+            guard let least, hasSpace(least, for: moved) else {
                 return (1, max(rate - moved, moved))
             }
             return (moved >= margin ? 0 : 1, max(rate - moved, least + moved))
@@ -133,11 +133,12 @@ struct GroupRelief {
             )
             return new
         }
-        return hasRoom(least.rate, for: moved) ? [.group(least.id)] + new : new + [.group(least.id)]
+        return hasSpace(least.rate, for: moved)
+            ? [.group(least.id)] + new : new + [.group(least.id)]
     }
 
     /// A group that is nearly idle is as good as a new one.
-    private func hasRoom(_ present: Int, for moved: Int) -> Bool {
+    private func hasSpace(_ present: Int, for moved: Int) -> Bool {
         present + moved <= limit || present <= limit / 10
     }
 

@@ -49,7 +49,7 @@ struct VolumeRelief {
         }
         // Spares are kept for repairs until half of the lead time is gone, and a burst does not take one.
         let isCertain =
-            volume.isNearlyFull || volume.stored(volume.records).steadyGrowth >= volume.room
+            volume.isNearlyFull || volume.stored(volume.records).steadyGrowth >= volume.freeSpace
         return !isWaiting && volume.strain >= 2_000 && isCertain
             && moveReplica(of: candidates, toSpare: true, offer)
     }
@@ -80,7 +80,7 @@ struct VolumeRelief {
         let own = volume.stored(layout.space.records(ofAll: staying))
         guard isUrgent || volume.share(relief(own)) >= 10 else { return [] }
         // If other programs fill the volume, even the smallest group must leave.
-        let isLost = isUrgent && volume.foreign.growth >= volume.room
+        let isLost = isUrgent && volume.foreign.growth >= volume.freeSpace
         let least = isLost ? 0 : relief(own) / (4 * max(1, staying.count))
         return staying.compactMap { id -> Candidate? in
             let data = volume.stored(layout.space.records(of: id))
@@ -190,7 +190,7 @@ struct VolumeRelief {
             guard overlap(other.members) <= overlapMax else { return false }
             let volumes = layout.space.volumes(of: other.id)
             return other.facts.kind == group.facts.kind && !other.facts.isBusy
-                && other.facts.room ?? -1 >= data.bytes && volumes.count == other.members.count
+                && other.facts.freeSpace ?? -1 >= data.bytes && volumes.count == other.members.count
                 && volumes.allSatisfy { ids.contains($0.id) }
         }
         if let smallest = existing.min(by: { $0.facts.bytes < $1.facts.bytes }) {

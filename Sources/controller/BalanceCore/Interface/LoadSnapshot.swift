@@ -16,7 +16,7 @@ public struct LoadSnapshot: Sendable {
         /// Whether it may get new replicas.
         public var mayReceive = true
         /// The size of the largest new replica that fits.
-        public var room = Int.max
+        public var freeSpace = Int.max
         /// Its measured utilization, in thousandths of `cpuLimit`.
         public var cpu: Int?
         /// The CPU that it may use for requests, in thousandths of one core.
@@ -61,7 +61,7 @@ public struct LoadSnapshot: Sendable {
         public var unready: [NodeID] = []
         public var mayMoveReplica = true
         /// Bytes of shards that it can take; nil if it may take none.
-        public var room: Int? = .max
+        public var freeSpace: Int? = .max
         /// Groups with the same number share their disks, so shards move between them without copying.
         /// Nil if every move of this group copies.
         public var diskSet: Int?

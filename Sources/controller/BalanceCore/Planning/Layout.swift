@@ -87,7 +87,7 @@ struct Layout: Sendable {
             requests += average.load.requests
         }
         for node in nodes.indices {
-            if nodes[node].cost > 0 { noteErrors(of: node, averages) }
+            if nodes[node].cost > 0 { recordErrors(of: node, averages) }
             nodes[node].utilization =
                 nodes[node].cpu.map { nodes[node].isBursty ? max($0.recent, $0.long) : $0.recent }
                 ?? nodes[node].cost / max(1, nodes[node].facts.cpuLimit)
@@ -101,7 +101,7 @@ struct Layout: Sendable {
         aim(atLeast: floor)
     }
 
-    private mutating func noteErrors(of node: Int, _ averages: [LoadAverage]) {
+    private mutating func recordErrors(of node: Int, _ averages: [LoadAverage]) {
         var (variance, bursty) = (0, 0)
         for group in nodes[node].groups {
             let share = groups[group].cost(on: node).scaled(1_000, of: nodes[node].cost)
@@ -187,7 +187,7 @@ struct Layout: Sendable {
 
     func accepts(_ node: Int, bytes: Int) -> Bool {
         let facts = nodes[node].facts
-        return facts.mayLead && facts.mayReceive && facts.room >= bytes
+        return facts.mayLead && facts.mayReceive && facts.freeSpace >= bytes
     }
 
     /// How much a replica on `node` would share with `others`. One zone outweighs all hosts.
@@ -220,14 +220,14 @@ struct Layout: Sendable {
         let isEmptying = nodes.contains { $0.facts.replicaWeight == 0 && !$0.groups.isEmpty }
         for node in nodes.indices {
             let headroom = space.headroom(on: id(node))
-            nodes[node].facts.room = min(nodes[node].facts.room, headroom)
+            nodes[node].facts.freeSpace = min(nodes[node].facts.freeSpace, headroom)
             guard headroom == 0 else { continue }
             nodes[node].facts.mayReceive = false
             if !isEmptying { nodes[node].facts.takesReplicas = false }
         }
         for group in groups.indices {
             let headroom = space.headroom(in: groups[group].id)
-            groups[group].facts.room = groups[group].facts.room.map { min($0, headroom) }
+            groups[group].facts.freeSpace = groups[group].facts.freeSpace.map { min($0, headroom) }
         }
     }
 
@@ -277,7 +277,7 @@ struct Layout: Sendable {
             }
         case .moveReplica(_, let from, let to):
             guard let from = index(of: from), let to = index(of: to) else { return }
-            nodes[to].facts.room -= step.bytes
+            nodes[to].facts.freeSpace -= step.bytes
             // It keeps its load until the copy ends, so it has no room yet.
             if occupies { nodes[from].facts.mayLead = false }
             change(source) {
@@ -290,7 +290,7 @@ struct Layout: Sendable {
             // The load may have fallen since a running step was planned.
             let load =
                 step.load.leader > groups[source].load.leader ? groups[source].load : step.load
-            for node in groups[target].members { nodes[node].facts.room -= step.copiedBytes }
+            for node in groups[target].members { nodes[node].facts.freeSpace -= step.copiedBytes }
             if step.isHandover { groups[target].facts.diskSet = groups[source].facts.diskSet }
             change(source) {
                 $0.load = $0.load - load
@@ -301,7 +301,7 @@ struct Layout: Sendable {
                 $0.load = $0.load + load
                 $0.facts.bytes += step.bytes
                 $0.facts.shardBytes? += step.bytes
-                $0.facts.room? -= step.bytes
+                $0.facts.freeSpace? -= step.bytes
                 $0.facts.isBusy = $0.facts.isBusy || occupies
             }
         }

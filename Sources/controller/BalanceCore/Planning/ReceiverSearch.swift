@@ -181,7 +181,7 @@ struct ReceiverSearch {
         guard group.id != source.id, group.facts.kind == source.facts.kind, group.leader != nil,
             group.leader == leader || mayChangeLeader && !group.facts.isBusy,
             // A busy group may have room again when its operation ends: that is no reason for a new one.
-            let room = group.facts.room ?? (group.facts.isBusy ? .max : nil),
+            let room = group.facts.freeSpace ?? (group.facts.isBusy ? .max : nil),
             room
                 >= source.facts.bytes.scaled(
                     layout.target / 16, of: max(layout.target, source.load.leader))
@@ -213,7 +213,7 @@ struct ReceiverSearch {
         }
         return Receiver(
             members: members, leader: leader,
-            bytesMax: members.map { layout.nodes[$0].facts.room }.min() ?? 0,
+            bytesMax: members.map { layout.nodes[$0].facts.freeSpace }.min() ?? 0,
             requestsMax: permits.groupRateMax,
             isHandover: source.facts.diskSet != nil && members.sorted() == source.members.sorted())
     }

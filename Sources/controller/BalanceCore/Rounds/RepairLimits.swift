@@ -65,7 +65,7 @@ struct Backoff: Sendable {
         return now < end ? end : nil
     }
 
-    mutating func note(
+    mutating func record(
         _ result: RoundResult, of round: Round, _ changes: ChangeHistory, now: Instant
     ) {
         entries = entries.filter {

@@ -123,7 +123,7 @@ struct Round: Sendable {
         }
     }
 
-    mutating func note(_ move: Move, now: Instant) {
+    mutating func record(_ move: Move, now: Instant) {
         // The meter credits past appends to the part that stays.
         if move.cutsTail, let piece = move.piece { rest(piece.group, now: now) }
         // Whole shards are limited by their bytes: the forecast cannot count those that no report names.
@@ -140,7 +140,7 @@ struct Round: Sendable {
         changes.append((group, false, now))
     }
 
-    mutating func note(_ outcome: RunningMoves.Outcome, now: Instant) {
+    mutating func record(_ outcome: RunningMoves.Outcome, now: Instant) {
         lastActivity = now
         changes.removeAll { now - $0.at >= Self.restTime }
         if outcome.step.action.shard == nil {
@@ -148,7 +148,7 @@ struct Round: Sendable {
         }
     }
 
-    mutating func note(_ handover: RunningMoves.Handover, now: Instant) {
+    mutating func record(_ handover: RunningMoves.Handover, now: Instant) {
         ledger.move(handover.load, from: handover.source, to: handover.receiver, now: now)
         rest(handover.receiver, now: now)
     }

@@ -135,6 +135,6 @@ public struct SpaceMap: Sendable {
     /// How long a filling disk will accept writes at its present growth; nil for any other.
     public func secondsLeft(on disk: SpaceReport.DiskID) -> Int? {
         guard let volume = volume(of: disk), !volume.isFull, volume.isFilling else { return nil }
-        return volume.room.scaled(3_600, of: volume.inflow.bytesPerHour)
+        return volume.freeSpace.scaled(3_600, of: volume.inflow.bytesPerHour)
     }
 }

@@ -94,10 +94,10 @@ struct Volume: Sendable {
 
     /// The space left until a node refuses writes, at 1 GiB or a sixteenth of the disk. It is never
     /// zero, so that it can be a divisor.
-    var room: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
+    var freeSpace: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
 
     /// The share of its room that the lead time will use up.
-    var strain: Int { min(1 << 40, inflow.growth.scaled(1_000, of: room)) }
+    var strain: Int { min(1 << 40, inflow.growth.scaled(1_000, of: freeSpace)) }
 
     /// The share in use after the lead time.
     var projected: Int { share(used + inflow.growth) }
@@ -113,7 +113,7 @@ struct Volume: Sendable {
     // MARK: Judgements
 
     /// It has too little room to wait and see whether a burst of writes ends.
-    var isNearlyFull: Bool { room <= min(16 << 30, total / 10) }
+    var isNearlyFull: Bool { freeSpace <= min(16 << 30, total / 10) }
 
     var isCrowded: Bool { share(used - departed) > Self.crowded }
 

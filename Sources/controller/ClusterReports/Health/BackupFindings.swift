@@ -105,7 +105,7 @@ extension ClusterViews {
 
     /// `state` is nil if the active controller has no data backup configured.
     func dataBackupMaintenanceFinding(_ state: DataBackupState?) -> Finding? {
-        guard controller.isActing else { return nil }
+        guard controller.isActive else { return nil }
         guard let state else {
             guard controller.hasDataBackup else { return nil }
             return Finding(
@@ -117,7 +117,7 @@ extension ClusterViews {
         }
         // A new cluster upgrades its format version by itself, so there is nothing to do until
         // then.
-        if controller.level >= .dataBackup, let obstacle = controller.dataBackupObstacle,
+        if controller.formatVersion >= .dataBackup, let obstacle = controller.dataBackupObstacle,
             controller.nodes.elements.contains(where: \.isLive)
         {
             return Finding(

@@ -86,10 +86,10 @@ public struct StrayController {
     }
 
     public func finding(seenBy observer: String) -> Finding {
-        let place = "controller \(name) at \(address)"
+        let location = "controller \(name) at \(address)"
         return Finding(
             .strayController, .warning, about: [.controller(name)],
-            text: place
+            text: location
                 + (isNewer
                     ? " belongs to a newer metadata group of this cluster"
                     : " has metadata from a different metadata group, and may become a second active controller"),

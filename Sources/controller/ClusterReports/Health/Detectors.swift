@@ -61,7 +61,7 @@ public struct Detectors {
         _ round: [ClientHeat], from router: ConnectionID, _ controller: Controller, now: Instant
     ) {
         // Routers learn what scripts and scans cost from format version 7, which is no change in a client's load.
-        if exchange(&includesTimedWork, with: controller.level >= .measuredLoad)
+        if exchange(&includesTimedWork, with: controller.formatVersion >= .measuredLoad)
             != includesTimedWork
         {
             tenants = NoisyTenantCheck()

@@ -23,7 +23,7 @@ extension ClusterViews {
                         text: "disk \(disk.path) of \(node.record.name) has failed",
                         advice: replace, isKnownError: true))
             }
-            for disk in node.slowDisks(patience: controller.settings.illAfter) {
+            for disk in node.slowDisks(patience: controller.settings.degradedAfter) {
                 findings.append(
                     Finding(
                         .diskFault, .warning, about: [.node(node.record.name), .disk(disk.path)],

@@ -121,7 +121,7 @@ extension ClusterViews {
                     about: [.group(replica.group), subject(replica.node)],
                     text:
                         "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
-                        + (controller.groups[replica.group]?.record.isLed == false
+                        + (controller.groups[replica.group]?.record.isRaftGroup == false
                             ? "may have writes that the group lacks"
                             : "has \(entries) or more log entries that the group lacks"),
                     advice:
@@ -151,12 +151,12 @@ extension ClusterViews {
                 + "only if that data is lost for good: \(revive)"
         }
         if away.isEmpty {
-            return group.record.isLed
+            return group.record.isRaftGroup
                 ? "an election is in progress: retry in a second"
                 : "it is being created: retry in a second"
         }
         return "start \(names(away))"
-            + (group.record.isLed ? "" : "; if their disks are permanently lost: \(revive)")
+            + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(revive)")
     }
 
     /// Nil if the only missing replicas are in maintenance, or are reported as lagging.
@@ -168,18 +168,22 @@ extension ClusterViews {
         var failed: [String] = []
         var behind: [String] = []
         var lost: [ReplicaID] = group.lacking > 0 ? [.none] : []
-        for (report, place) in zip(group.reports, group.record.placements) {
-            let state = state(report, place)
+        for (report, placement) in zip(group.reports, group.record.placements) {
+            let state = state(report, placement)
             // An operator took that replica out on purpose.
-            if state != "failed", controller.nodes[place.node]?.isInMaintenance == true { continue }
+            if state != "failed", controller.nodes[placement.node]?.isInMaintenance == true {
+                continue
+            }
             switch state {
             case "active": continue
             case "restoring" where report != nil, "lagging":
-                if !controller.isLagging(place.replica) { behind.append(nodeName(place.node)) }
-            default: inactive.append(nodeName(place.node))
+                if !controller.isLagging(placement.replica) {
+                    behind.append(nodeName(placement.node))
+                }
+            default: inactive.append(nodeName(placement.node))
             }
-            if state == "failed" { failed.append(nodeName(place.node)) }
-            lost.append(place.replica)
+            if state == "failed" { failed.append(nodeName(placement.node)) }
+            lost.append(placement.replica)
         }
         var parts: [String] = []
         if !inactive.isEmpty { parts.append("not active on " + inactive.joined(separator: ", ")) }

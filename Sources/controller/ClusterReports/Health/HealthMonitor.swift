@@ -60,7 +60,7 @@ public struct HealthMonitor {
     private func ownFindings(_ inputs: HealthInputs, _ views: ClusterViews) -> [Finding] {
         let (controller, name) = (views.controller, views.controller.settings.name)
         let holes =
-            controller.isActing && controller.hasDataBackup
+            controller.isActive && controller.hasDataBackup
             ? inputs.dataBackup?.summary?.holes : nil
         var findings = [
             inputs.metadataBackup?.finding, views.dataBackupMaintenanceFinding(inputs.dataBackup),

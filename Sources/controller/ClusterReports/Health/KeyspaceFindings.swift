@@ -12,8 +12,8 @@ extension Finding {
         }
         let groups = Set(shards.map(\.group)).count
         return Finding(
-            .keyspaceSplit, .notice, about: [.table(Table.ofNames)],
-            text: "table \(Table.ofNames) is split into \(shards.count) shards"
+            .keyspaceSplit, .notice, about: [.table(Table.keyspace)],
+            text: "table \(Table.keyspace) is split into \(shards.count) shards"
                 + (groups > 1
                     ? " in \(groups) groups: transactions, RENAME and MSETNX fail across groups"
                     : ": MSET, MGET and DEL are atomic only within one shard")
@@ -30,7 +30,7 @@ extension Finding {
             advice: "raise that limit if the nodes have capacity; "
                 + (database.hasTables
                     ? "to see what a split would break: "
-                        + Shell.kvctl("split", Table.ofNames, flags: ["--dry-run"])
+                        + Shell.kvctl("split", Table.keyspace, flags: ["--dry-run"])
                     : "or copy its keys to a sharded database: kvctl debug runbook RK054"))
     }
 }

@@ -58,21 +58,21 @@ extension ClusterViews {
 
     /// It holds no data and can receive none, so the cluster loses nothing when it stops.
     func isDecommissioned(_ node: NodeStatus) -> Bool {
-        node.weight == 0 && node.replicas == 0 && !controller.hasSubstitute(node.record.id)
+        node.weight == 0 && node.replicas == 0 && !controller.hasHintReplica(node.record.id)
     }
 
     private func degradationFindings() -> [Finding] {
         var findings: [Finding] = []
         for node in controller.nodes.elements where node.health == .up {
             // A faulty disk has its own finding.
-            guard let illness = node.illness,
+            guard let degradation = node.degradation,
                 !node.disks.contains(where: { $0.state == .full || $0.state == .failed }),
-                node.slowDisks(patience: controller.settings.illAfter).isEmpty
+                node.slowDisks(patience: controller.settings.degradedAfter).isEmpty
             else { continue }
             findings.append(
                 Finding(
                     .nodeDegraded, .warning, about: [.node(node.record.name)],
-                    text: "\(node.record.name) is degraded: \(illness.reason)",
+                    text: "\(node.record.name) is degraded: \(degradation.reason)",
                     advice:
                         "check its CPU, memory and disk load; it leads only if healthy replicas cannot take over, and is replaced if it stays degraded"
                 ))
@@ -185,7 +185,7 @@ extension ClusterViews {
     private func removal(of node: NodeStatus) -> String {
         let name = node.record.name
         let drain =
-            controller.hasSubstitute(node.record.id)
+            controller.hasHintReplica(node.record.id)
             ? "\(Shell.kvctl("node drain", name)), then " : ""
         return drain + Shell.kvctl("node remove", name)
     }

@@ -45,7 +45,7 @@ extension ClusterViews {
                         advice: show))
             }
         }
-        for former in controller.leftovers.former.elements where !former.note.isEmpty {
+        for former in controller.pendingDeletions.former.elements where !former.note.isEmpty {
             let record = former.record
             guard
                 let severity = HealthPolicy.sourceCopy(

@@ -19,16 +19,16 @@ extension ClusterViews {
                     advice: "free space there, or: " + remedy()))
         }
         for group in controller.groups.elements {
-            for (report, place) in zip(group.reports, group.record.placements) {
+            for (report, placement) in zip(group.reports, group.record.placements) {
                 check(
-                    report, on: place.node,
+                    report, on: placement.node,
                     or: "kvctl replace --group \(group.record.id) --replica "
-                        + Shell.quote(nodeName(place.node)))
+                        + Shell.quote(nodeName(placement.node)))
             }
         }
         for record in openOperations.map(\.record) {
             check(
-                controller.groups.newcomers[record.new.replica], on: record.new.node,
+                controller.groups.joiningOwners[record.new.replica], on: record.new.node,
                 or: "kvctl ops cancel \(record.id)")
         }
         return findings
@@ -36,7 +36,7 @@ extension ClusterViews {
                 Finding(
                     .groupTooLarge, .notice, about: [.group(large.group)],
                     text: "group \(large.group) \(large.predicate)",
-                    advice: controller.groups[large.group]?.record.isLed == false
+                    advice: controller.groups[large.group]?.record.isRaftGroup == false
                         ? "shards of quorum tables do not move: add a spare with a larger disk"
                         : "split.large moves shards away if other disks have room, see: kvctl cluster why group \(large.group)"
                 )

@@ -35,11 +35,11 @@ public struct AuditedCommands {
                             "no result was recorded: the controller failed over or lost its metadata store"
                     ))
             case .answered(let request, let isDone, let text):
-                guard let place = all.lastIndex(where: { $0.number <= request }),
-                    all[place].number == request
+                guard let index = all.lastIndex(where: { $0.number <= request }),
+                    all[index].number == request
                 else { continue }
-                all[place].outcome = isDone ? "done" : "refused"
-                all[place].text = text
+                all[index].outcome = isDone ? "done" : "refused"
+                all[index].text = text
             }
         }
     }

@@ -117,7 +117,7 @@ public struct ClusterOverview {
     private func diskState(of node: NodeStatus) -> String? {
         if node.disks.contains(where: { $0.state == .failed }) { return "failed" }
         if node.disks.contains(where: { $0.state == .full }) { return "full" }
-        return node.slowDisks(patience: controller.settings.illAfter).isEmpty ? nil : "slow"
+        return node.slowDisks(patience: controller.settings.degradedAfter).isEmpty ? nil : "slow"
     }
 
     private func withFindings(_ members: [OverviewView.Member]) -> [OverviewView.Member] {

@@ -106,7 +106,7 @@ extension ClusterViews {
         let leader = group.flatMap { $0.hasLeader ? nodeName($0.leader.node) : nil }
         return TopView.GroupLine(
             id: id.rawValue, leader: Nullable(leader),
-            leaderless: group?.record.isLed == false ? true : nil, reads: load?.reads,
+            leaderless: group?.record.isRaftGroup == false ? true : nil, reads: load?.reads,
             writes: load?.writes, shards: controller.shards.count(in: id), bytes: total.bytes,
             records: total.records)
     }

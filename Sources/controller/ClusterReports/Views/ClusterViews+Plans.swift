@@ -37,7 +37,8 @@ extension ClusterViews {
                 call, [plan],
                 "adds a replica on \(nodeName(plan.node)) to group \(group), which has "
                     + "\(known?.record.placements.count ?? 0) of \(known?.wanted ?? 0)")
-        case .revive(let group, let node) where controller.groups[group]?.record.isLed == false:
+        case .revive(let group, let node)
+        where controller.groups[group]?.record.isRaftGroup == false:
             return document(try controller.planOwnerLoss(of: group, from: node, now: now))
         case .revive(let group, let node):
             return document(try controller.planQuorumRecovery(of: group, from: node, now: now))
@@ -223,13 +224,13 @@ extension ClusterViews {
             basis.groups.append(state(group, withLeader: true))
         }
         func names(_ replicas: [QuorumRecoveryPlan.Replica]) -> String {
-            replicas.map { nodeName($0.place.node) }.joined(separator: ", ")
+            replicas.map { nodeName($0.member.node) }.joined(separator: ", ")
         }
         let lost = names(plan.replicas.filter { !$0.isLeft && !$0.isLacking })
         let lacking = names(plan.replicas.filter(\.isLacking))
         let entries = plan.replicas.map { replica in
             let state = replica.isLeft ? "left" : replica.isLacking ? "writes missing" : "lost"
-            return "\(nodeName(replica.place.node)) (\(state)): "
+            return "\(nodeName(replica.member.node)) (\(state)): "
                 + (replica.lastIndex.map { "entry \($0)" } ?? "not known")
         }
         let caution =
@@ -251,7 +252,7 @@ extension ClusterViews {
                 "the group loses the writes that "
                     + (lost.isEmpty ? "this replica lacks" : "only \(lost) had") + ": \(loss)",
                 "shards that were created, split, merged or moved in the lost entries "
-                    + (controller.level >= .adoptedShards
+                    + (controller.formatVersion >= .adoptedShards
                         ? "continue from the newest copy in any group, or empty if there is none"
                         : "stay unavailable below format version 5: see Runbooks/lose-a-quorum.md"),
                 "a lost replica that returns is deleted, or kept and shown by doctor when it has "
@@ -267,8 +268,8 @@ extension ClusterViews {
         if let group = controller.groups[plan.group] {
             basis.groups.append(state(group, withLeader: false))
         }
-        func names(_ places: [Placement]) -> String {
-            places.map { nodeName($0.node) }.joined(separator: ", ")
+        func names(_ placements: [Placement]) -> String {
+            placements.map { nodeName($0.node) }.joined(separator: ", ")
         }
         let lost = names(plan.lost)
         return PlanDocument(

@@ -58,7 +58,7 @@ public struct ClusterViews {
                 let last = report?.lastIndex.rawValue ?? 0
                 return ReplicaView(
                     node: nodeName(placement.node), replica: placement.replica.rawValue,
-                    role: group.record.isLed ? "\(report?.role ?? .follower)" : "owner",
+                    role: group.record.isRaftGroup ? "\(report?.role ?? .follower)" : "owner",
                     state: state(report, placement),
                     lag: head > last ? head - last : 0)
             }
@@ -67,25 +67,26 @@ public struct ClusterViews {
                 id: group.record.id.rawValue, engine: "\(group.record.engine)",
                 state: "\(group.record.state)", term: group.leader.term.rawValue,
                 leader: Nullable(group.hasLeader ? nodeName(group.leader.node) : nil),
-                leaderless: group.record.isLed ? nil : true,
-                served: group.record.isLed
+                leaderless: group.record.isRaftGroup ? nil : true,
+                served: group.record.isRaftGroup
                     ? nil : controller.serves(group) && controller.canBeRead(group),
                 reads: load?.reads, writes: load?.writes, replicasWanted: group.wanted,
                 replicas: replicas + incoming(group, head: head, arriving)
-                    + substitutes(of: group, arriving),
+                    + hintReplicas(of: group, arriving),
                 health: group.health(in: controller).name)
         }
     }
 
     /// Hint replicas hold only the writes of others, so they do not count as the group's replicas.
-    private func substitutes(of group: GroupStatus, _ arriving: [OperationRecord]) -> [ReplicaView]
+    private func hintReplicas(of group: GroupStatus, _ arriving: [OperationRecord]) -> [ReplicaView]
     {
-        group.substitutes.filter { place in
-            !arriving.contains { $0.new.replica == place.replica }
-        }.map { place in
+        group.hintReplicas.filter { placement in
+            !arriving.contains { $0.new.replica == placement.replica }
+        }.map { placement in
             ReplicaView(
-                node: nodeName(place.node), replica: place.replica.rawValue, role: "substitute",
-                state: controller.nodes[place.node]?.isLive == true ? "active" : "unreachable",
+                node: nodeName(placement.node), replica: placement.replica.rawValue,
+                role: "substitute",
+                state: controller.nodes[placement.node]?.isLive == true ? "active" : "unreachable",
                 lag: 0)
         }
     }
@@ -96,14 +97,15 @@ public struct ClusterViews {
     {
         guard
             let record = arriving.last(where: {
-                $0.group == group.record.id && controller.groups.newcomers[$0.new.replica] != nil
-            }), let report = controller.groups.newcomers[record.new.replica]
+                $0.group == group.record.id
+                    && controller.groups.joiningOwners[$0.new.replica] != nil
+            }), let report = controller.groups.joiningOwners[record.new.replica]
         else { return [] }
         let last = report.lastIndex.rawValue
         return [
             ReplicaView(
                 node: nodeName(record.new.node), replica: record.new.replica.rawValue,
-                role: group.record.isLed ? "\(report.role)" : "learner",
+                role: group.record.isRaftGroup ? "\(report.role)" : "learner",
                 state: state(report, record.new),
                 lag: head > last ? head - last : 0)
         ]
@@ -232,9 +234,9 @@ extension ControllerView {
 }
 
 extension QuorumView {
-    init(_ terms: QuorumPolicy) {
+    init(_ policy: QuorumPolicy) {
         self.init(
-            write: terms.writes, read: terms.reads, conflicts: "\(terms.conflicts)",
-            sloppy: terms.isSloppy, weak: terms.isWeak)
+            write: policy.writes, read: policy.reads, conflicts: "\(policy.conflicts)",
+            sloppy: policy.isSloppy, weak: policy.isWeak)
     }
 }

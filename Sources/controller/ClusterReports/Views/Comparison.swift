@@ -19,7 +19,7 @@ extension DifferenceView {
 
 extension ClusterViews {
     public func comparison(
-        with moment: UInt64, _ commands: [AuditedCommandView], about subject: EventSubject?,
+        with time: UInt64, _ commands: [AuditedCommandView], about subject: EventSubject?,
         limit: Int
     ) -> ComparisonView {
         let annals = annals(commands)
@@ -27,7 +27,7 @@ extension ClusterViews {
         let reach = Self.reach(
             decisions.first, commands.first,
             auditFirst: controller.auditHead.first, restoredAt: controller.restoredAt)
-        let since = max(moment, reach?.since ?? 0)
+        let since = max(time, reach?.since ?? 0)
         let tables = differences(
             of: TableChanges(
                 commands, decisions, since: since, isWhole: reach == nil))
@@ -39,7 +39,7 @@ extension ClusterViews {
         let found = (tables + rest).filter { one in subject.map { one.isAbout($0) } ?? true }
             .sorted { ($0.at, $0.what) < ($1.at, $1.what) }
         return ComparisonView(
-            since: since, limit: since > moment ? reach?.reason : nil,
+            since: since, limit: since > time ? reach?.reason : nil,
             differences: Array(
                 order.flatMap { kind in found.filter { $0.kind == kind } }.prefix(limit)),
             omitted: max(0, found.count - limit))
@@ -73,7 +73,7 @@ extension ClusterViews {
             let isThere = present.contains(name)
             let wasThere = change.wasThere ?? !isThere
             let isAnother = wasThere && isThere && change.isDropped
-            guard name != Table.ofNames, wasThere != isThere || isAnother else { return nil }
+            guard name != Table.keyspace, wasThere != isThere || isAnother else { return nil }
             return DifferenceView(
                 kind: "table", what: "table \(name)",
                 then: change.wasThere == nil ? Self.perhaps : wasThere ? "there" : "",

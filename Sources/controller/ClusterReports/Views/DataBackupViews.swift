@@ -30,7 +30,8 @@ extension DataBackupListView {
             },
             kept: archive.kept.map {
                 KeptLine(
-                    moment: "\($0.moment)", at: $0.moment.time / 1_000_000, note: $0.note)
+                    moment: "\($0.recoveryPoint)", at: $0.recoveryPoint.time / 1_000_000,
+                    note: $0.note)
             }, unusable: archive.unusable.sorted())
         deletions = coverage.deletions.prefix(Self.deletionsMax).map {
             DeletionLine(
@@ -45,9 +46,10 @@ extension RestorePlanView {
         var shards = request.cuts.count + 1
         if case .hash(let count, _) = request.source.partitioning { shards = Int(count) }
         self.init(
-            table: request.source.name, name: request.name, moment: "\(request.records.moment)",
+            table: request.source.name, name: request.name,
+            moment: "\(request.records.recoveryPoint)",
             // Report the oldest of several recovery points, since later writes may be lost.
-            at: (request.moments.min() ?? request.records.moment).time / 1_000_000,
+            at: (request.recoveryPoints.min() ?? request.records.recoveryPoint).time / 1_000_000,
             partitioning: "\(request.source.partitioning)", engine: "\(request.source.engine)",
             replicas: Int(request.source.replicas), shards: shards, bytes: request.bytes,
             seconds: Nullable(seconds),

@@ -29,13 +29,13 @@ public struct DatedEvents {
             if old.kind != .relief, ofCommand[old.cause] == nil { ofCommand[old.cause] = new.at }
         }
         var (commands, last) = (commands, UInt64(0))
-        for (place, command) in commands.enumerated() {
+        for (index, command) in commands.enumerated() {
             if let at = ofCommand[command.number] {
-                commands[place].at = at
+                commands[index].at = at
             } else if let ended, command.at > now + Self.tolerance {
-                commands[place].at = max(ended, last)
+                commands[index].at = max(ended, last)
             }
-            last = commands[place].at
+            last = commands[index].at
         }
         self.commands = Self.inOrder(commands, by: \.at, now: now) { _ in false }
     }
@@ -51,22 +51,22 @@ public struct DatedEvents {
         var log = log
         // The latest time up to each entry.
         var reached: [UInt64] = []
-        for place in 0...log.count {
-            let isEntry = place < log.count
-            let (at, before) = (isEntry ? log[place][keyPath: time] : now, reached.last ?? 0)
+        for index in 0...log.count {
+            let isEntry = index < log.count
+            let (at, before) = (isEntry ? log[index][keyPath: time] : now, reached.last ?? 0)
             let step = before - min(before, at)
-            if step == 0 || step <= smallStep && isEntry && isBackdated(log[place]) {
+            if step == 0 || step <= smallStep && isEntry && isBackdated(log[index]) {
                 reached.append(max(at, before))
                 continue
             }
             let first = reached.lastIndex { $0 <= at }.map { $0 + 1 } ?? 0
             let gap = first == 0 ? leadMax : reached[first] - reached[first - 1]
             guard step <= max(gap, smallStep) else {
-                if isEntry { log[place][keyPath: time] = before }
+                if isEntry { log[index][keyPath: time] = before }
                 reached.append(before)
                 continue
             }
-            for ahead in first..<place {
+            for ahead in first..<index {
                 log[ahead][keyPath: time] = min(log[ahead][keyPath: time], at)
                 reached[ahead] = at
             }

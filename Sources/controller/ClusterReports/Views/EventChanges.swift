@@ -54,7 +54,8 @@ struct EventChanges {
     var net: [Thing: Change] { changes.filter { $0.value.then != $0.value.now } }
 
     /// `before` counts only without an earlier event: each new controller reports a down node again.
-    private mutating func note(_ thing: Thing, from before: String, to after: String, at: UInt64) {
+    private mutating func record(_ thing: Thing, from before: String, to after: String, at: UInt64)
+    {
         var change = changes[thing] ?? Change(then: before, now: before)
         if at < since, change.at == nil {
             change.then = after
@@ -70,35 +71,37 @@ struct EventChanges {
         let node = decision.nodes.first ?? .none
         switch decision.event {
         case .settingChanged(let name, let from, let to, _):
-            note(.setting(name), from: from, to: to, at: at)
+            record(.setting(name), from: from, to: to, at: at)
         case .nodeAdmitted(_, _, _, let isNew):
-            note(.node(node), from: isNew ? "" : "up", to: "up", at: at)
-        case .nodeDown: note(.node(node), from: "up", to: "down", at: at)
-        case .nodeUp: note(.node(node), from: "up", to: "up", at: at)
+            record(.node(node), from: isNew ? "" : "up", to: "up", at: at)
+        case .nodeDown: record(.node(node), from: "up", to: "down", at: at)
+        case .nodeUp: record(.node(node), from: "up", to: "up", at: at)
         case .nodeRemoved(let name, _):
             names[node] = name
             // Only a node that is down can be removed.
-            note(.node(node), from: "down", to: "", at: at)
-        case .maintenanceStarted: note(.maintenance(node), from: "no", to: "yes", at: at)
-        case .maintenanceEnded: note(.maintenance(node), from: "yes", to: "no", at: at)
+            record(.node(node), from: "down", to: "", at: at)
+        case .maintenanceStarted: record(.maintenance(node), from: "no", to: "yes", at: at)
+        case .maintenanceEnded: record(.maintenance(node), from: "yes", to: "no", at: at)
         case .weightChanged(_, let from, let to):
-            note(.weight(node), from: "\(from)", to: "\(to)", at: at)
+            record(.weight(node), from: "\(from)", to: "\(to)", at: at)
         case .replicaReplaced(let id, _, _) where decision.nodes.count == 2:
-            note(.replica(id, node), from: "there", to: "", at: at)
-            note(.replica(id, decision.nodes[1]), from: "", to: "there", at: at)
-        case .replicaAdded(let id, _): note(.replica(id, node), from: "", to: "there", at: at)
+            record(.replica(id, node), from: "there", to: "", at: at)
+            record(.replica(id, decision.nodes[1]), from: "", to: "there", at: at)
+        case .replicaAdded(let id, _): record(.replica(id, node), from: "", to: "there", at: at)
         case .quorumRecovered(let id, let left, let wanted, let isQuorumTable) where at >= since:
             let members = isQuorumTable ? "owners" : "replicas"
-            note(.revival(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
+            record(.revival(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
         case .shardHandedOver(let shard, let from, let to, _, let isRollback):
             // The rollback may be all that the log has of a move.
-            note(.owner(shard), from: "\(isRollback ? to : from)", to: "\(to)", at: at)
+            record(.owner(shard), from: "\(isRollback ? to : from)", to: "\(to)", at: at)
         case .shardsMerged(_, let shard, let key):
             let cut = Cut(table: decision.table, key: key)
             cuts[shard] = cut
             if at >= since { merged[cut] = shard }
-            note(.cut(shard), from: "there", to: "", at: at)
-            if changes[.owner(shard)] == nil { note(.owner(shard), from: group, to: group, at: at) }
+            record(.cut(shard), from: "there", to: "", at: at)
+            if changes[.owner(shard)] == nil {
+                record(.owner(shard), from: group, to: group, at: at)
+            }
         case .shardSplit(_, let shard, let key):
             let cut = Cut(table: decision.table, key: key)
             cuts[shard] = cut
@@ -107,8 +110,8 @@ struct EventChanges {
                 changes[.cut(shard)] = changes.removeValue(forKey: .cut(former))
                 changes[.owner(shard)] = changes.removeValue(forKey: .owner(former))
             }
-            note(.cut(shard), from: "", to: "there", at: at)
-            note(.owner(shard), from: group, to: group, at: at)
+            record(.cut(shard), from: "", to: "there", at: at)
+            record(.owner(shard), from: group, to: group, at: at)
         default: break
         }
     }
@@ -168,8 +171,8 @@ struct TableChanges {
     /// ASCII, so a backslash only ever escapes the next character.
     private static func name(in arguments: ArraySlice<UInt8>) -> String? {
         let field = Bytes("\"name\":\"".utf8)
-        guard let place = arguments.firstIndex(ofBytes: field) else { return nil }
-        var (rest, name) = (arguments[(place + field.count)...], Bytes())
+        guard let index = arguments.firstIndex(ofBytes: field) else { return nil }
+        var (rest, name) = (arguments[(index + field.count)...], Bytes())
         while let byte = rest.popFirst() {
             if byte == UInt8(ascii: "\"") { return String(decoding: name, as: UTF8.self) }
             name.append(byte == UInt8(ascii: "\\") ? rest.popFirst() ?? byte : byte)

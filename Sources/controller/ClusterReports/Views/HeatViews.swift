@@ -82,7 +82,7 @@ extension ClusterViews {
                 at: entry.at, column: Int((entry.at - from) / step),
                 row: Nullable(row(of: entry, in: map)), kind: entry.kind, text: entry.text,
                 operation: entry.operation, show: show,
-                undo: Nullable(operation.flatMap { controller.wayBack(of: $0) }))
+                undo: Nullable(operation.flatMap { controller.rollback(of: $0) }))
         }
         return (marks, told.count - marks.count)
     }
@@ -102,7 +102,7 @@ extension ClusterViews {
         }
     }
 
-    private func row(of entry: StoryEntryView, in map: HeatMap) -> Int? {
+    private func row(of entry: TimelineEntryView, in map: HeatMap) -> Int? {
         guard entry.kind != "leaders" else { return nil }
         let work = entry.operation.flatMap {
             controller.storedOperation(OperationID($0))?.record.work

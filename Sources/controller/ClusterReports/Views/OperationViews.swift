@@ -59,7 +59,7 @@ extension ClusterViews {
             work: record.work.map(view), paused: record.isPaused, cancelled: record.isCancelled,
             percent: 0, startedAt: record.startedAt, changedAt: record.changedAt,
             endedAt: record.endedAt == 0 ? nil : record.endedAt,
-            formerCopy: controller.leftovers.former[record.id].flatMap { former in
+            formerCopy: controller.pendingDeletions.former[record.id].flatMap { former in
                 former.record.departure == .handedOver && former.note.isEmpty
                     ? nil
                     : FormerCopyView(
@@ -67,7 +67,7 @@ extension ClusterViews {
                         until: controller.releaseTime(of: former.record), note: former.note)
             })
         view.findings = DataFindingsView(of: record, withLists: listsFindings)
-        view.undo = controller.wayBack(of: record.id)
+        view.undo = controller.rollback(of: record.id)
         view.show(controller.timeEstimate(of: status, now: now))
         if record.step == .done { view.percent = 100 }
         switch record.kind {
@@ -106,8 +106,9 @@ extension ClusterViews {
         view.restore = RestoreView(
             table: restore.source,
             name: status.record.kind == .drill ? nil : controller.tables[restore.table]?.name,
-            moment: restore.records.moment == .zero ? nil : "\(restore.records.moment)",
-            at: restore.records.moment.time / 1_000_000)
+            moment: restore.records.recoveryPoint == .zero
+                ? nil : "\(restore.records.recoveryPoint)",
+            at: restore.records.recoveryPoint.time / 1_000_000)
         guard !status.record.isFinished else { return }
         switch status.record.step {
         case .copying:
@@ -159,7 +160,7 @@ extension ClusterViews {
             cut: work.cut.map { controller.cutText($0, of: work.table) },
             upper: number(work.upper), neighbour: number(work.neighbour),
             moving: number(work.moving), source: work.source.rawValue,
-            target: work.target == .none ? nil : work.target.rawValue, turned: work.isTurned,
+            target: work.target == .none ? nil : work.target.rawValue, turned: work.isReversed,
             method: work.method.map { MoveMethodView(of: $0) })
     }
 

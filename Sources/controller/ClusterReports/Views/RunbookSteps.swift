@@ -116,13 +116,13 @@ extension ClusterViews {
         case .replace(let name):
             guard let node = node(named: name), node.replicas > 0 else { return .done }
             // An alert may be about one that only Prometheus has lost.
-            let isWell = node.isLive && !node.isIll
+            let isWell = node.isLive && !node.isDegraded
             return emptying(node)
                 ?? (isWell ? .needless("\(name) is up and healthy") : ofLost(node))
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
         case .drain(let name):
             guard let node = node(named: name),
-                node.replicas > 0 || controller.hasSubstitute(node.record.id)
+                node.replicas > 0 || controller.hasHintReplica(node.record.id)
             else { return .done }
             return emptying(node) ?? .due
         case .forget(let name):
@@ -184,17 +184,17 @@ extension ClusterViews {
         guard let group = controller.groups[id],
             let index = group.record.placements.firstIndex(where: { nodeName($0.node) == name })
         else { return .done }
-        let place = group.record.placements[index]
+        let placement = group.record.placements[index]
         let replacing = openOperations.map(\.record).first {
-            $0.kind == .replaceReplica && $0.group == id && $0.old.replica == place.replica
+            $0.kind == .replaceReplica && $0.group == id && $0.old.replica == placement.replica
                 && $0.step != .proposed
         }
         if let replacing { return standing(whileOpen: replacing) }
-        guard !controller.isLagging(place.replica) else { return .due }
-        return switch state(group.reports[index], place) {
+        guard !controller.isLagging(placement.replica) else { return .due }
+        return switch state(group.reports[index], placement) {
         case "active": .needless("its replica on \(name) is active")
         case "lagging", "restoring": .needless("its replica on \(name) is catching up")
-        default: controller.nodes[place.node].map(ofLost) ?? .due
+        default: controller.nodes[placement.node].map(ofLost) ?? .due
         }
     }
 }

@@ -53,7 +53,7 @@ extension RunbookView {
         _ standing: (RunbookStep) -> RunbookStep.Standing
     ) {
         var isReached = true
-        for (place, written) in changes {
+        for (index, written) in changes {
             guard let words = Self.filled(written, names), let step = RunbookStep(words) else {
                 continue
             }
@@ -64,7 +64,7 @@ extension RunbookView {
                     step, standing(step), isCalledFor: isCalledFor, isFound: !matter.cases.isEmpty)
                 : .later
             isReached = view.state == "done"
-            (blocks[place].text, blocks[place].step) = (Self.line(words, template: written), view)
+            (blocks[index].text, blocks[index].step) = (Self.line(words, template: written), view)
         }
     }
 
@@ -115,12 +115,12 @@ extension RunbookView {
     /// Returns nil if a placeholder has no name.
     private static func filled(_ words: [String], _ names: [String: String]) -> [String]? {
         var words = words
-        for place in words.indices.dropFirst() where words[place].allSatisfy(\.isUppercase) {
-            let noun = words[place] == "ID" ? words[place - 1] : words[place].lowercased()
+        for index in words.indices.dropFirst() where words[index].allSatisfy(\.isUppercase) {
+            let noun = words[index] == "ID" ? words[index - 1] : words[index].lowercased()
             guard let name = names[["op", "show"].contains(noun) ? "operation" : noun] else {
                 return nil
             }
-            words[place] = name
+            words[index] = name
         }
         return words
     }

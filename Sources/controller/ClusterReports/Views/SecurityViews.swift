@@ -16,7 +16,9 @@ extension ObstacleView {
 extension UserView {
     public init(_ user: User) {
         let rules = user.rules.map {
-            Rule(pattern: String(decoding: $0.pattern.bytes, as: UTF8.self), rights: $0.rights.text)
+            Rule(
+                pattern: String(decoding: $0.pattern.bytes, as: UTF8.self),
+                rights: $0.permissions.text)
         }
         self.init(
             name: user.name, enabled: user.isEnabled, role: Nullable(user.role?.name), rules: rules,
@@ -79,7 +81,7 @@ extension ClusterViews {
             CertificateView(
                 kind: member.identity.kind.rawValue, name: member.identity.name,
                 issuedAt: Nullable(nil), until: Nullable(nil), authority: Nullable(nil),
-                state: member.identity.kind == .controller && member.hasSeal
+                state: member.identity.kind == .controller && member.hasRootSecret
                     || member.isUp && !member.isPlain ? "own" : "none")
         }
         return CertificatesView(

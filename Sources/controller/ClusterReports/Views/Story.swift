@@ -275,14 +275,14 @@ extension ClusterViews {
         return parent == .none ? id : parent
     }
 
-    public func view(_ entry: EventEntry) -> StoryEntryView {
+    public func view(_ entry: EventEntry) -> TimelineEntryView {
         let decisions = entry.decisions
         var texts = decisions.map(text)
         // What an operation did in between is shown by `kvctl cluster events op ID`.
         if entry.operation != .none, texts.count > 2 { texts = [texts[0], texts[texts.count - 1]] }
         let groups = Set(decisions.flatMap { [$0.group] + $0.groups }).filter { $0 != .none }
         let last = decisions.last?.at ?? 0
-        var view = StoryEntryView(
+        var view = TimelineEntryView(
             at: entry.at, until: last > entry.at ? last : nil,
             kind: entry.kind,
             text: texts.joined(separator: "; "), events: decisions.map { EventView($0.event) },
@@ -308,25 +308,25 @@ extension EventEntry {
         // For look-up only.
         var ofCommand: [UInt64: Int] = [:]
         var ofOperation: [OperationID: Int] = [:]
-        for (place, command) in commands.enumerated() { ofCommand[command.number] = place }
+        for (index, command) in commands.enumerated() { ofCommand[command.number] = index }
         for decision in decisions {
             let command = decision.kind == .relief ? nil : ofCommand[decision.cause]
-            var place: Int?
+            var index: Int?
             if steps {
-                place = nil
+                index = nil
             } else if decision.operation != .none {
                 let operation = root(decision.operation)
-                place = ofOperation[operation]
-                if place == nil, let command, entries[command].operation == .none {
+                index = ofOperation[operation]
+                if index == nil, let command, entries[command].operation == .none {
                     entries[command].operation = operation
-                    place = command
+                    index = command
                 }
-                ofOperation[operation] = place ?? entries.count
+                ofOperation[operation] = index ?? entries.count
             } else {
-                place = command
+                index = command
             }
-            if let place {
-                entries[place].decisions.append(decision)
+            if let index {
+                entries[index].decisions.append(decision)
             } else {
                 entries.append(
                     EventEntry(

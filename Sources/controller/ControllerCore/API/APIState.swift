@@ -30,13 +30,13 @@ public struct APIState: Sendable {
 
     /// Returns the transaction that stores the change.
     mutating func accept(
-        _ change: APIChange, level: FormatVersion, wallClock: UInt64
+        _ change: APIChange, formatVersion: FormatVersion, wallClock: UInt64
     ) throws(DatabaseError) -> MetadataTransaction {
-        guard level >= .apiTokens else {
+        guard formatVersion >= .apiTokens else {
             throw DatabaseError(
                 .refused,
                 "API tokens and idempotency keys need format version 6, but the cluster is at "
-                    + "\(level.rawValue); see: kvctl upgrade status")
+                    + "\(formatVersion.rawValue); see: kvctl upgrade status")
         }
         var transaction = MetadataTransaction()
         switch change {

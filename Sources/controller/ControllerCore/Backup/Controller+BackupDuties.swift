@@ -6,15 +6,15 @@ import ShardCore
 
 extension Controller {
     /// How often upload assignments are reviewed, and resent to nodes that may have missed them.
-    private static let dutyInterval = Nanoseconds.milliseconds(250)
-    private static let dutyRepeat = Nanoseconds.seconds(5)
+    private static let assignmentInterval = Nanoseconds.milliseconds(250)
+    private static let assignmentRepeat = Nanoseconds.seconds(5)
 
     /// Whether any node is configured to upload changes to a data backup.
     public var hasDataBackup: Bool { nodes.elements.contains { $0.backup != nil } }
 
     /// Nodes of releases before format version 6 upload every second.
     public var dataBackupInterval: Nanoseconds {
-        level >= .backupDestinations
+        formatVersion >= .backupDestinations
             ? runtime.time(.dataBackupInterval) : UploadSchedule.intervalMin
     }
 
@@ -26,10 +26,10 @@ extension Controller {
 
     /// Why nothing at all is backed up; nil while some node sends changes.
     public var dataBackupObstacle: DatabaseError? {
-        guard level >= .dataBackup else {
+        guard formatVersion >= .dataBackup else {
             return DatabaseError(
                 .refused,
-                "data backups need format version 4, but the cluster is at \(level.rawValue): see "
+                "data backups need format version 4, but the cluster is at \(formatVersion.rawValue): see "
                     + "kvctl upgrade status")
         }
         return hasDataBackup
@@ -45,21 +45,21 @@ extension Controller {
     ) {
         nodes.update(node) { node in
             node.backup = report
-            if isFirst { node.dutiesToldAt = .origin }
+            if isFirst { node.assignmentsSentAt = .origin }
         }
         let lagMax = dataBackupLagMax
-        for duty in report?.duties ?? []
-        where groups[duty.group] != nil || dataBackup[duty.group] != nil {
-            dataBackup.observe(duty, from: node, lagMax: lagMax, now: now)
+        for assignment in report?.assignments ?? []
+        where groups[assignment.group] != nil || dataBackup[assignment.group] != nil {
+            dataBackup.observe(assignment, from: node, lagMax: lagMax, now: now)
         }
     }
 
-    mutating func assignDuties(now: Instant, into effects: inout ControllerEffects) {
+    mutating func assignUploads(now: Instant, into effects: inout ControllerEffects) {
         // A newly active controller first learns the existing assignments.
-        guard now >= dataBackup.assignAt, level >= .dataBackup, hasDataBackup,
-            now - actingSince >= settings.takeOverGrace
+        guard now >= dataBackup.assignAt, formatVersion >= .dataBackup, hasDataBackup,
+            now - activeSince >= settings.takeOverGrace
         else { return }
-        dataBackup.assignAt = now + Self.dutyInterval
+        dataBackup.assignAt = now + Self.assignmentInterval
         for backup in dataBackup.elements where groups[backup.source] == nil {
             dataBackup.forget(backup.group)
         }
@@ -77,7 +77,8 @@ extension Controller {
         for node in nodes.elements {
             lacking[node.record.id] = node.backup.map { Set($0.lacking) }
         }
-        for group in groups.elements where group.record.state == .active && group.record.isLed {
+        for group in groups.elements where group.record.state == .active && group.record.isRaftGroup
+        {
             let id = group.record.id
             dataBackup.add(id, now: now)
             if let leader = group.placementIndex(node: group.leader.node),
@@ -86,8 +87,8 @@ extension Controller {
                 dataBackup.update(id) { $0.expect((report.lastTerm, report.commit), now: now) }
             }
             guard let present = dataBackup[id] else { continue }
-            let able = group.record.placements.enumerated().filter { index, place in
-                canSend(group.reports[index], on: place.node)
+            let able = group.record.placements.enumerated().filter { index, placement in
+                canSend(group.reports[index], on: placement.node)
             }.map(\.element.node)
             // One that was down lacks changes which others still have: better the leader than that.
             let whole = able.filter { lacking[$0]?.contains(id) != true }
@@ -120,7 +121,7 @@ extension Controller {
             }
             effects.append(.decided("\(name(next)) sends the changes of group \(id) to the backup"))
         }
-        tellDuties(changed, now: now)
+        sendAssignments(changed, now: now)
     }
 
     private func canSend(_ report: ReplicaReport?, on node: NodeID) -> Bool {
@@ -146,7 +147,7 @@ extension Controller {
     /// Requests new copies of key ranges that cannot be restored up to the present, although their
     /// group is being backed up.
     mutating func renewPages(of holes: [BackupHole]) {
-        guard isActing, level >= .dataBackup else { return }
+        guard isActive, formatVersion >= .dataBackup else { return }
         for hole in holes where hole.table.isStream {
             let id = GroupID(stream: hole.table)
             guard let backup = dataBackup[id], !backup.isAway, isToRenew(hole, backup) else {
@@ -195,7 +196,7 @@ extension Controller {
             + (secondsToCopy(shardBytes: most) ?? most / DataBackup.copyBytesPerSecondMin)
     }
 
-    private mutating func tellDuties(_ changed: Set<NodeID>, now: Instant) {
+    private mutating func sendAssignments(_ changed: Set<NodeID>, now: Instant) {
         let isAwaited =
             operations.open.contains {
                 [.backupData, .drill, .restoreTable].contains($0.record.kind) && !$0.record.isPaused
@@ -207,12 +208,15 @@ extension Controller {
         let interval = dataBackup.uploads.current
         for node in nodes.elements where node.isLive && node.backup != nil {
             let id = node.record.id
-            guard isNew || changed.contains(id) || now >= node.dutiesToldAt + Self.dutyRepeat else {
+            guard
+                isNew || changed.contains(id)
+                    || now >= node.assignmentsSentAt + Self.assignmentRepeat
+            else {
                 continue
             }
-            nodes.update(id) { $0.dutiesToldAt = now }
-            outbox.tell(
-                dataBackup.duties(of: id),
+            nodes.update(id) { $0.assignmentsSentAt = now }
+            outbox.notify(
+                dataBackup.assignments(of: id),
                 interval: interval > UploadSchedule.intervalMin ? interval : nil, to: id)
         }
     }

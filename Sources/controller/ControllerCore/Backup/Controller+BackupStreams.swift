@@ -11,17 +11,18 @@ extension Controller {
         var present: Set<GroupID> = []
         var changed: Set<NodeID> = []
         var isSomebodyAway = false
-        for group in groups.elements where group.record.state == .active && !group.record.isLed {
-            for place in group.stored.places {
-                let id = GroupID(streamOf: place.replica)
+        for group in groups.elements
+        where group.record.state == .active && !group.record.isRaftGroup {
+            for placement in group.stored.members {
+                let id = GroupID(streamOf: placement.replica)
                 present.insert(id)
                 if dataBackup[id] == nil {
                     dataBackup.add(id, of: group.record.id, now: now)
                     let number = dataBackup.takeNumber(in: term)
-                    dataBackup.update(id) { ($0.node, $0.number) = (place.node, number) }
-                    changed.insert(place.node)
+                    dataBackup.update(id) { ($0.node, $0.number) = (placement.node, number) }
+                    changed.insert(placement.node)
                 }
-                let isAway = isAway(id, on: place.node)
+                let isAway = isAway(id, on: placement.node)
                 if isAway { isSomebodyAway = true }
                 dataBackup.update(id) { backup in
                     // Reports from before its absence are outdated.
@@ -62,13 +63,13 @@ extension Controller {
     var groupsLackingStreams: Set<GroupID> {
         var lacking: Set<GroupID> = []
         for status in owners.elements where !status.isDropped {
-            guard let shard = shards[status.shard], let terms = tables[shard.table]?.quorum
+            guard let shard = shards[status.shard], let policy = tables[shard.table]?.quorum
             else { continue }
             let readers = status.placement.readers
             let whole = readers.count {
                 isSending($0) && dataBackup[GroupID(streamOf: $0)]?.isTorn == false
             }
-            if whole < terms.among(readers.count).reads {
+            if whole < policy.among(readers.count).reads {
                 lacking.insert(status.group)
             }
         }

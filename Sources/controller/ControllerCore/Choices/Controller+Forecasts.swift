@@ -36,18 +36,19 @@ extension Controller {
     }
 
     private func forecastNodes(_ plan: inout ShardPlan) {
-        let involved = plan.groupsAfter.flatMap { places(of: $0.group, plan).map(\.node) }
+        let involved = plan.groupsAfter.flatMap { placements(of: $0.group, plan).map(\.node) }
         plan.nodesBefore = Set(involved).sorted().map { load(ofNode: $0) }
         plan.nodesAfter = plan.nodesBefore
         for after in plan.groupsAfter {
             let before = plan.groupsBefore.first { $0.group == after.group }
-            let places = places(of: after.group, plan)
+            let placements = placements(of: after.group, plan)
             let leader =
                 groups[after.group]?.leader.node
-                ?? (plan.choosesLeader ? places.first?.node : likelyLeader(on: places.map(\.node)))
+                ?? (plan.choosesLeader
+                    ? placements.first?.node : likelyLeader(on: placements.map(\.node)))
             for index in plan.nodesAfter.indices {
                 let node = plan.nodesAfter[index].node
-                guard places.contains(where: { $0.node == node }) else { continue }
+                guard placements.contains(where: { $0.node == node }) else { continue }
                 plan.nodesAfter[index].bytes += after.bytes
                 plan.nodesAfter[index].bytes -= before?.bytes ?? 0
                 guard node == leader else { continue }
@@ -57,7 +58,7 @@ extension Controller {
         }
     }
 
-    private func places(of group: GroupID, _ plan: ShardPlan) -> [Placement] {
+    private func placements(of group: GroupID, _ plan: ShardPlan) -> [Placement] {
         groups[group]?.record.placements ?? plan.formsOn
     }
 

@@ -46,7 +46,7 @@ extension Controller {
     /// A replica that installs a snapshot keeps the frozen records of only one shard for its neighbour. A handover
     /// therefore excludes other changes of owner out of its source, from its fence until its release.
     private func rivalHandover(of id: OperationID, _ work: ShardWork) -> OperationID? {
-        let unreleased = leftovers.former.elements.first {
+        let unreleased = pendingDeletions.former.elements.first {
             $0.record.group == work.source && $0.record.departure == .handedOver
                 && $0.record.operation != id
         }
@@ -61,18 +61,18 @@ extension Controller {
 
     /// Names a disk or node that has reached its limit of concurrent moves, if there is one.
     private func busyPlace(for work: ShardWork, beside moving: [ShardWork]) -> String? {
-        let others = moving.map(places)
-        for place in places(of: work) {
-            let onNode = others.count { $0.contains { $0.node == place.node } }
+        let others = moving.map(placements)
+        for placement in placements(of: work) {
+            let onNode = others.count { $0.contains { $0.node == placement.node } }
             let onDisk = others.count {
-                $0.contains { ($0.node, $0.disk) == (place.node, place.disk) }
+                $0.contains { ($0.node, $0.disk) == (placement.node, placement.disk) }
             }
             if onDisk >= runtime[.movesPerDiskMax] {
-                return "\(name(place.node)) takes part in \(plural(onDisk, "move")) on disk "
-                    + "\(place.disk), at most \(runtime[.movesPerDiskMax]) at a time"
+                return "\(name(placement.node)) takes part in \(plural(onDisk, "move")) on disk "
+                    + "\(placement.disk), at most \(runtime[.movesPerDiskMax]) at a time"
             }
             if onNode >= runtime[.movesPerNodeMax] {
-                return "\(name(place.node)) takes part in \(plural(onNode, "move")), at most "
+                return "\(name(placement.node)) takes part in \(plural(onNode, "move")), at most "
                     + "\(runtime[.movesPerNodeMax]) at a time"
             }
         }
@@ -80,7 +80,7 @@ extension Controller {
     }
 
     /// Returns the disks that a move reads from (that of the source's leader) and writes to.
-    private func places(of work: ShardWork) -> [Placement] {
+    private func placements(of work: ShardWork) -> [Placement] {
         let reader = groups[work.source]?.record.placements.first {
             $0.node == serving(work.source)
         }

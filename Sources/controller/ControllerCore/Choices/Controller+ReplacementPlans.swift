@@ -15,7 +15,7 @@ extension Controller {
     /// `last` is the plan for the previous group of the same node.
     func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true,
-        after last: Replacement?, among places: ReplicaPlacer
+        after last: Replacement?, among placer: ReplicaPlacer
     ) throws(DatabaseError) -> Replacement {
         let node = try find(node: name)
         let group = try find(group: id)
@@ -40,7 +40,7 @@ extension Controller {
         return try choose(
             id, replacing: group.record.placements[index], .standIn, with: target,
             target != .none && isNamed ? .enough : .beyondReserve,
-            heir: last.flatMap { $0.isSpare ? $0.node : nil }, in: places
+            heir: last.flatMap { $0.isSpare ? $0.node : nil }, in: placer
         ).get()
     }
 
@@ -50,9 +50,9 @@ extension Controller {
         after last: GroupID = .none, count: Int = .max, now: Instant
     ) -> (node: NodeID, reason: String)? {
         let bytes = bytesOfGroups()
-        let places = places(now: now)
+        let placer = places(now: now)
         func successor(of old: Placement, in id: GroupID) -> Result<Replacement, DatabaseError> {
-            choose(id, replacing: old, .standIn, bytes: bytes[id] ?? 0, in: places)
+            choose(id, replacing: old, .standIn, bytes: bytes[id] ?? 0, in: placer)
         }
         // A node that holds nothing and has room for the largest group can take anything over.
         let largest = groups.elements.max { bytes[$0.record.id] ?? 0 < bytes[$1.record.id] ?? 0 }
@@ -77,14 +77,14 @@ extension Controller {
     public func unplaceableReplicas(
         after last: GroupID, count: Int, now: Instant
     ) -> (replicas: Int, last: GroupID) {
-        let places = places(now: now)
+        let placer = places(now: now)
         var (replicas, seen, end) = (0, 0, last)
         for group in groups.elements where group.record.id > last {
             let id = group.record.id
             guard seen < count else { return (replicas, end) }
             (seen, end) = (seen + 1, id)
             replicas += group.record.placements.count { old in
-                if case .failure = choose(id, replacing: old, .standIn, in: places) {
+                if case .failure = choose(id, replacing: old, .standIn, in: placer) {
                     true
                 } else {
                     false
@@ -131,14 +131,14 @@ extension Controller {
 
     /// Refuses an operation that would wait forever because the group has no live majority.
     func checkMajority(of group: GroupStatus) throws(DatabaseError) {
-        let places = group.record.placements
-        let lost = places.filter { nodes[$0.node]?.isLive != true }
-        let live = places.count - lost.count
-        guard live <= places.count / 2 else { return }
+        let placements = group.record.placements
+        let lost = placements.filter { nodes[$0.node]?.isLive != true }
+        let live = placements.count - lost.count
+        guard live <= placements.count / 2 else { return }
         let names = lost.map { name($0.node) }.joined(separator: " or ")
         throw DatabaseError(
             .refused,
-            "group \(group.record.id) has \(live) of \(places.count) replicas live and has no "
+            "group \(group.record.id) has \(live) of \(placements.count) replicas live and has no "
                 + "quorum; start \(names) first")
     }
 }

@@ -17,7 +17,7 @@ extension Controller {
         let (cut, grounds) = try cut(of: shard, table, at: split.at)
         try checkBounds(KeyRange(start: shard.range.start, end: cut))
         try checkBounds(KeyRange(start: cut, end: shard.range.end))
-        try checkRoom(for: KeyRange(start: cut, end: shard.range.end), in: shard.group)
+        try checkSpace(for: KeyRange(start: cut, end: shard.range.end), in: shard.group)
         let size = shards.size(of: shard.id)
         let middle = shards.reports[shard.id]?.middle
         // The half with less to copy; of equal or unknown ones the upper.
@@ -47,7 +47,7 @@ extension Controller {
                     target, for: table, from: shard.group, bytes: plan.bytes ?? size?.bytes ?? 0,
                     operations: plan.operations ?? load / 2, isForRelief: true,
                     forcesCopy: split.forcesCopy, now: now)
-                try checkRoom(for: shard.range, in: choice.group)
+                try checkSpace(for: shard.range, in: choice.group)
                 plan.work.target = choice.group
                 plan.formsOn = choice.formsOn
                 plan.choosesLeader = choice.choosesLeader
@@ -109,7 +109,7 @@ extension Controller {
         let isHash = table.partitioning != .range
         let cuts = ShardCuts(shard: shard, table: table)
         if var wanted {
-            if table.name == Table.ofNames {
+            if table.name == Table.keyspace {
                 guard let cut = HashTagFamily.cut(near: wanted, in: shard.range) else {
                     throw DatabaseError(
                         .refused,
@@ -220,7 +220,7 @@ extension Controller {
         let choice = try choose(
             target, for: table, from: shard.group, bytes: size?.bytes ?? 0, operations: load,
             forcesCopy: forcesCopy, now: now)
-        try checkRoom(for: shard.range, in: choice.group)
+        try checkSpace(for: shard.range, in: choice.group)
         var plan = ShardPlan(
             kind: .move,
             work: ShardWork(
@@ -276,7 +276,7 @@ extension Controller {
                 .found(shard.group), for: table, from: right.group, bytes: size?.bytes ?? 0,
                 operations: load, forcesCopy: forcesCopy, now: now
             ).skipped
-            try checkRoom(for: right.range, in: shard.group)
+            try checkSpace(for: right.range, in: shard.group)
         }
         var plan = ShardPlan(
             kind: .merge,
@@ -309,7 +309,7 @@ extension Controller {
 
     /// Returns nil unless handovers are enabled, so that records keep their older format.
     func storable(_ method: MoveMethod) -> MoveMethod? {
-        level >= .handovers && settings.allowsHandovers ? method : nil
+        formatVersion >= .handovers && settings.allowsHandovers ? method : nil
     }
 
     // MARK: What there is
@@ -363,7 +363,7 @@ extension Controller {
             throw isWorkedOn("shard \(shard.id)", running)
         }
         guard let group = groups[shard.group] else { return }
-        guard group.record.isLed else {
+        guard group.record.isRaftGroup else {
             throw DatabaseError(
                 .refused,
                 "shard \(shard.id) belongs to a quorum table and cannot be split or moved to "
@@ -375,15 +375,15 @@ extension Controller {
 
     /// Refuses a shard whose bounds are too large for groups or the metadata store.
     private func checkBounds(_ range: KeyRange) throws(DatabaseError) {
-        let objection = range.objection(at: level, recordBytesMax: settings.recordBytesMax)
+        let objection = range.objection(at: formatVersion, recordBytesMax: settings.recordBytesMax)
         if let objection { throw objection }
     }
 
     /// Refuses a group that has reached its limit on shards, or on the size of their bounds.
-    private func checkRoom(
+    private func checkSpace(
         for range: KeyRange, in group: GroupID
     ) throws(DatabaseError) {
-        if let lack = lackOfRoom(for: [range], on: [group]) { throw lack }
+        if let lack = lackOfSpace(for: [range], on: [group]) { throw lack }
     }
 
     private func list(shardsOf table: Table) -> String {
@@ -441,8 +441,8 @@ extension Controller {
                 text += ", which moves from group \(work.source) to \(target) first, \(copied)"
             }
         }
-        for place in plan.formsOn where nodes[place.node]?.record.isSpare == true {
-            text += "; takes the spare \(name(place.node))"
+        for placement in plan.formsOn where nodes[placement.node]?.record.isSpare == true {
+            text += "; takes the spare \(name(placement.node))"
         }
         if !plan.grounds.isEmpty { text += "; \(plan.grounds)" }
         for warning in keyspace.warnings(for: plan) { text += "; \(warning)" }

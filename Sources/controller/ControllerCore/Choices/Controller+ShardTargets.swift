@@ -21,37 +21,38 @@ extension Controller {
         _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
         operations: UInt64, isForRelief: Bool = false, forcesCopy: Bool = false, now: Instant
     ) throws(DatabaseError) -> TargetChoice {
-        let places = places(now: now)
+        let placer = places(now: now)
         let handover = HandoverPolicy(self, from: source, forcesCopy: forcesCopy)
         switch target {
         case .group(let id), .found(let id):
-            let room: ReplicaPlacer.Room = target == .group(id) ? .enough : .beyondReserve
-            try check(id, takes: table, from: source, bytes: bytes, room, handover, in: places)
+            let space: ReplicaPlacer.SpaceRequirement =
+                target == .group(id) ? .enough : .beyondReserve
+            try check(id, takes: table, from: source, bytes: bytes, space, handover, in: placer)
             return TargetChoice(group: id)
-        case .new: return try chooseNew(for: table, on: nil, bytes: bytes, handover, in: places)
+        case .new: return try chooseNew(for: table, on: nil, bytes: bytes, handover, in: placer)
         case .newOn(let named):
-            return try chooseNew(for: table, on: named, bytes: bytes, handover, in: places)
+            return try chooseNew(for: table, on: named, bytes: bytes, handover, in: placer)
         case .any:
             return try chooseAny(
                 for: table, from: source, bytes: bytes, operations: operations,
-                isForRelief: isForRelief, handover, in: places)
+                isForRelief: isForRelief, handover, in: placer)
         }
     }
 
     /// Forms the group on the source's disks, unless a copy has room and would spread the data.
     private func chooseNew(
         for table: Table, on named: [NodeID]?, bytes: UInt64, _ handover: HandoverPolicy,
-        in places: ReplicaPlacer
+        in placer: ReplicaPlacer
     ) throws(DatabaseError) -> TargetChoice {
         let sameDisks =
             (named ?? []).allSatisfy(handover.isOnSource)
-            ? handover.newGroup(ledBy: named?.first, in: places) : nil
+            ? handover.newGroup(ledBy: named?.first, in: placer) : nil
         let chosen: [Placement]
         do throws(DatabaseError) {
             if let named {
-                chosen = try placesOfNewGroup(for: table, on: named, bytes: bytes, in: places)
+                chosen = try placementsOfNewGroup(for: table, on: named, bytes: bytes, in: placer)
             } else {
-                chosen = try placesOfNewGroup(for: table, bytes: bytes, in: places)
+                chosen = try placementsOfNewGroup(for: table, bytes: bytes, in: placer)
             }
         } catch {
             guard let sameDisks else { throw error }
@@ -65,13 +66,15 @@ extension Controller {
     }
 
     /// Why the target's disks cannot take the copy that replaces a handover, or nil.
-    func lackOfRoom(toCopy work: ShardWork, _ room: ReplicaPlacer.Room, now: Instant) -> String? {
+    func lackOfSpace(toCopy work: ShardWork, _ space: ReplicaPlacer.SpaceRequirement, now: Instant)
+        -> String?
+    {
         guard let group = groups[work.target] else { return nil }
         // The placer has already set aside the bytes of every open copy, including this one.
         let others = group.record.placements.reduce(places(now: now)) {
             $0.withoutCopy(of: work.bytes, to: $1)
         }
-        return lackOfDiskRoom(group, bytes: work.bytes, room, in: others)
+        return lackOfDiskSpace(group, bytes: work.bytes, space, in: others)
     }
 
     private func kind(_ table: Table) -> String {
@@ -81,12 +84,13 @@ extension Controller {
     /// Refuses an explicitly requested group if it cannot accept the shard.
     private func check(
         _ id: GroupID, takes table: Table, from source: GroupID, bytes: UInt64,
-        _ room: ReplicaPlacer.Room, _ handover: HandoverPolicy, in places: ReplicaPlacer
+        _ space: ReplicaPlacer.SpaceRequirement, _ handover: HandoverPolicy,
+        in placer: ReplicaPlacer
     ) throws(DatabaseError) {
         var advice: String {
             let fitting = groups.elements.filter {
                 $0.kind == GroupKind(table) && $0.record.id != source
-                    && objection(to: $0, bytes: bytes, handover, in: places) == nil
+                    && objection(to: $0, bytes: bytes, handover, in: placer) == nil
             }.map { "\($0.record.id)" }
             return fitting.isEmpty
                 ? "no other group is eligible; create one with: --to new"
@@ -112,34 +116,36 @@ extension Controller {
             throw DatabaseError(
                 .unavailable, "group \(id) has no serving leader now; retry, or \(advice)")
         }
-        if let lack = lackOfRoom(group, bytes: bytes, room, handover, in: places) {
+        if let lack = lackOfSpace(group, bytes: bytes, space, handover, in: placer) {
             throw DatabaseError(.refused, "group \(id) has no room: \(lack); \(advice)")
         }
     }
 
-    private func lackOfDiskRoom(
-        _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlacer.Room, in places: ReplicaPlacer
+    private func lackOfDiskSpace(
+        _ group: GroupStatus, bytes: UInt64, _ space: ReplicaPlacer.SpaceRequirement,
+        in placer: ReplicaPlacer
     ) -> String? {
-        for place in group.record.placements {
-            guard let lack = places.lackOfRoom(at: place, for: bytes, room) else { continue }
-            return "\(name(place.node)) has \(lack)"
+        for placement in group.record.placements {
+            guard let lack = placer.lackOfSpace(at: placement, for: bytes, space) else { continue }
+            return "\(name(placement.node)) has \(lack)"
         }
         return nil
     }
 
-    private func lackOfRoom(
-        _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlacer.Room, _ handover: HandoverPolicy,
-        in places: ReplicaPlacer
+    private func lackOfSpace(
+        _ group: GroupStatus, bytes: UInt64, _ space: ReplicaPlacer.SpaceRequirement,
+        _ handover: HandoverPolicy,
+        in placer: ReplicaPlacer
     ) -> String? {
         let count = shards.count(in: group.record.id)
         if count >= Limits.groupShardsMax { return "it holds \(count) shards, the maximum" }
-        if let lack = lackOfDiskRoom(group, bytes: bytes, room, in: places),
+        if let lack = lackOfDiskSpace(group, bytes: bytes, space, in: placer),
             handover.objection(to: group.record.id) != nil
         {
             return lack
         }
-        if room == .beyondReserve, let capacity = capacity(of: group.record.id),
-            !capacity.hasRoom(for: bytes)
+        if space == .beyondReserve, let capacity = capacity(of: group.record.id),
+            !capacity.hasSpace(for: bytes)
         {
             return "it \(capacity.predicate)"
         }
@@ -148,7 +154,7 @@ extension Controller {
 
     private func chooseAny(
         for table: Table, from source: GroupID, bytes: UInt64, operations moved: UInt64,
-        isForRelief: Bool, _ handover: HandoverPolicy, in places: ReplicaPlacer
+        isForRelief: Bool, _ handover: HandoverPolicy, in placer: ReplicaPlacer
     ) throws(DatabaseError) -> TargetChoice {
         let sourceLoad = loads.operations(of: source)
         var skipped: [SkippedGroup] = []
@@ -158,7 +164,7 @@ extension Controller {
         for group in groups.elements
         where group.record.id != source && group.kind == GroupKind(table) {
             let id = group.record.id
-            if let reason = objection(to: group, bytes: bytes, handover, in: places) {
+            if let reason = objection(to: group, bytes: bytes, handover, in: placer) {
                 skipped.append(SkippedGroup(group: id, reason: reason))
                 continue
             }
@@ -207,7 +213,7 @@ extension Controller {
                 // A group for every whole shard that moves would make too many groups.
                 if isForRelief,
                     var formed = try? chooseNew(
-                        for: table, on: nil, bytes: bytes, handover, in: places),
+                        for: table, on: nil, bytes: bytes, handover, in: placer),
                     handover.method(for: formed).isHandover
                 {
                     formed.skipped = skipped
@@ -221,7 +227,7 @@ extension Controller {
         }
         let lack: DatabaseError
         do throws(DatabaseError) {
-            var formed = try chooseNew(for: table, on: nil, bytes: bytes, handover, in: places)
+            var formed = try chooseNew(for: table, on: nil, bytes: bytes, handover, in: placer)
             (formed.skipped, formed.grounds) = (skipped, "no other group has room")
             return formed
         } catch {
@@ -243,7 +249,7 @@ extension Controller {
 
     /// Why the controller does not choose a group, or nil.
     private func objection(
-        to group: GroupStatus, bytes: UInt64, _ handover: HandoverPolicy, in places: ReplicaPlacer
+        to group: GroupStatus, bytes: UInt64, _ handover: HandoverPolicy, in placer: ReplicaPlacer
     ) -> String? {
         guard group.record.state == .active else { return "is being formed" }
         guard serving(group.record.id) != nil else { return "has no serving leader" }
@@ -253,48 +259,49 @@ extension Controller {
         for placement in group.record.placements where nodes[placement.node]?.isLive != true {
             return "is missing its replica on \(name(placement.node))"
         }
-        return lackOfRoom(group, bytes: bytes, .beyondReserve, handover, in: places)
+        return lackOfSpace(group, bytes: bytes, .beyondReserve, handover, in: placer)
     }
 
     /// Nodes and disks for a group on the named nodes, completed without spares if possible.
-    private func placesOfNewGroup(
-        for table: Table, on named: [NodeID], bytes: UInt64, in places: ReplicaPlacer
+    private func placementsOfNewGroup(
+        for table: Table, on named: [NodeID], bytes: UInt64, in placer: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {
-        let kept = Array(places.spares.suffix(Int(runtime[.sparesReserved])))
+        let kept = Array(placer.spares.suffix(Int(runtime[.sparesReserved])))
         var chosen: [Placement] = []
         for index in 0..<Int(table.replicas) {
             let only = index < named.count ? named[index] : .none
-            let (place, skipped) = places.best(
+            let (placement, skipped) = placer.best(
                 for: ReplicaPlacer.Wish(
                     bytes: bytes, preference: .share, beside: chosen.map(\.node), only: only,
                     avoided: kept))
-            guard let place else {
+            guard let placement else {
                 if only == .none {
-                    return try placesOfNewGroup(
-                        for: table, bytes: bytes, isOptional: true, in: places)
+                    return try placementsOfNewGroup(
+                        for: table, bytes: bytes, isOptional: true, in: placer)
                 }
                 throw DatabaseError(
                     .refused,
                     "\(name(only)) cannot join a new group: \(skipped.first?.reason ?? "it was removed")"
                 )
             }
-            chosen.append(place)
+            chosen.append(placement)
         }
         return chosen
     }
 
     /// Chooses nodes and disks for a shard's new group. Spares are used only if enough remain.
-    private func placesOfNewGroup(
-        for table: Table, bytes: UInt64, isOptional: Bool = false, in places: ReplicaPlacer
+    private func placementsOfNewGroup(
+        for table: Table, bytes: UInt64, isOptional: Bool = false, in placer: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {
         let count = Int(table.replicas)
-        let spares = places.spares.count
+        let spares = placer.spares.count
         let reserved = Int(runtime[.sparesReserved])
         let kept = min(spares, reserved)
-        func form(_ room: ReplicaPlacer.Room) -> [Placement] {
-            var places = places
-            return places.form(
-                count: count, bytes: bytes, sparesKept: reserved, room: room, isOptional: isOptional
+        func form(_ space: ReplicaPlacer.SpaceRequirement) -> [Placement] {
+            var placer = placer
+            return placer.form(
+                count: count, bytes: bytes, sparesKept: reserved, space: space,
+                isOptional: isOptional
             )
         }
         let chosen = form(.beyondReserve)

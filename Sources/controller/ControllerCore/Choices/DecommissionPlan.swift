@@ -10,7 +10,7 @@ public struct DecommissionPlan: Sendable {
     public private(set) var moves: [Replacement] = []
     /// Set if one zone or host would hold a majority of a group.
     public private(set) var warning: String?
-    private var places: ReplicaPlacer
+    private var placer: ReplicaPlacer
 
     /// Throws `.refused` if a node is unknown, a group has no quorum, or a replica has no target.
     public init(_ names: [String], in controller: Controller, now: Instant) throws(DatabaseError) {
@@ -22,8 +22,8 @@ public struct DecommissionPlan: Sendable {
             leaving.append(try controller.find(node: name))
         }
         nodes = (leaving.filter { !$0.isLive } + leaving.filter(\.isLive)).map(\.record.id)
-        places = controller.places(now: now)
-        for node in nodes { places.exclude(node, because: "is being decommissioned") }
+        placer = controller.places(now: now)
+        for node in nodes { placer.exclude(node, because: "is being decommissioned") }
         for group in controller.groups.elements { try relocate(group, in: controller) }
         warning =
             FailureDomains(controller.nodes).risks(after: moves, in: controller.groups).warning
@@ -47,7 +47,7 @@ public struct DecommissionPlan: Sendable {
             try controller.checkMajority(of: group)
             let (old, bytes) = (members[index], controller.bytesToCopy(of: id))
             let others = members.map(\.node).filter { !nodes.contains($0) }
-            let choice = places.best(
+            let choice = placer.best(
                 for: .init(
                     group: id, bytes: bytes, preference: .share, beside: others, from: old.node))
             guard let target = choice.place else {
@@ -61,7 +61,7 @@ public struct DecommissionPlan: Sendable {
                         + (reasons.isEmpty ? "" : " (\(reasons.joined(separator: "; ")))")
                         + "; add a node first")
             }
-            places.take(target, bytes: bytes)
+            placer.take(target, bytes: bytes)
             members[index] = target
             addMove(of: id, from: old, to: target, controller)
         }
@@ -74,7 +74,7 @@ public struct DecommissionPlan: Sendable {
             Replacement(
                 group: group, old: old, node: target.node, disk: target.disk,
                 isSpare: controller.nodes[target.node]?.record.isSpare == true,
-                bytes: controller.bytesToCopy(of: group), freeBytes: places.freeBytes(at: target),
+                bytes: controller.bytesToCopy(of: group), freeBytes: placer.freeBytes(at: target),
                 skipped: []))
     }
 }

@@ -26,11 +26,11 @@ public struct GroupCapacity: Sendable {
     /// Leaves time to move shards away while the group keeps growing.
     var bytesAllowed: UInt64 { bytesMax / 4 * 3 }
 
-    var room: UInt64 { bytesAllowed - min(bytes, bytesAllowed) }
+    var freeSpace: UInt64 { bytesAllowed - min(bytes, bytesAllowed) }
 
-    func hasRoom(for more: UInt64) -> Bool { bytes + more <= bytesAllowed }
+    func hasSpace(for more: UInt64) -> Bool { bytes + more <= bytesAllowed }
 
-    var isLarge: Bool { !hasRoom(for: 0) }
+    var isLarge: Bool { !hasSpace(for: 0) }
 
     /// Completes a sentence that begins with the name of the group.
     public var predicate: String {
@@ -42,8 +42,8 @@ public struct GroupCapacity: Sendable {
 extension Controller {
     /// Nil while the sizes of its disks are not known.
     func capacity(of id: GroupID) -> GroupCapacity? {
-        let disks = (groups[id]?.record.placements ?? []).compactMap { place in
-            nodes[place.node]?.disks.dropFirst(Int(place.disk)).first?.totalBytes
+        let disks = (groups[id]?.record.placements ?? []).compactMap { placement in
+            nodes[placement.node]?.disks.dropFirst(Int(placement.disk)).first?.totalBytes
         }
         return GroupCapacity(
             group: id, bytes: shards.bytes(in: id), diskBytes: disks.max() ?? 0,

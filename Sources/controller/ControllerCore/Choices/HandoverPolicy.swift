@@ -16,7 +16,7 @@ struct HandoverPolicy {
             generalObjection = "a copy was requested"
         } else if !cluster.settings.allowsHandovers {
             generalObjection = "the controller setting moves.handover is off"
-        } else if cluster.level < .handovers {
+        } else if cluster.formatVersion < .handovers {
             generalObjection = "a handover needs format version 7"
         } else {
             generalObjection = nil
@@ -45,10 +45,10 @@ struct HandoverPolicy {
         return instability(of: target)
     }
 
-    private func objection(toNewGroupOn places: [Placement]) -> String? {
+    private func objection(toNewGroupOn placements: [Placement]) -> String? {
         if let generalObjection { return generalObjection }
-        guard hasSourceNodes(places) else { return "the groups are not on the same nodes" }
-        guard places.allSatisfy({ sourceDisks.contains(where: $0.sharesDisk) }) else {
+        guard hasSourceNodes(placements) else { return "the groups are not on the same nodes" }
+        guard placements.allSatisfy({ sourceDisks.contains(where: $0.sharesDisk) }) else {
             return "the groups are on different disks of their nodes"
         }
         return instability(of: source)
@@ -66,10 +66,11 @@ struct HandoverPolicy {
             return "operation \(change.record.id) is changing the replicas of group \(id)"
         }
         var liveCount = 0
-        for (place, report) in zip(group.record.placements, group.reports)
-        where cluster.nodes[place.node]?.isLive == true {
-            guard let report, report.state == .active, !cluster.isLagging(place.replica) else {
-                return "the replica of group \(id) on \(cluster.name(place.node)) is not up to date"
+        for (placement, report) in zip(group.record.placements, group.reports)
+        where cluster.nodes[placement.node]?.isLive == true {
+            guard let report, report.state == .active, !cluster.isLagging(placement.replica) else {
+                return
+                    "the replica of group \(id) on \(cluster.name(placement.node)) is not up to date"
             }
             guard report.members.allSatisfy({ $0.role == .voter }) else {
                 return "the members of group \(id) are changing"
@@ -84,10 +85,10 @@ struct HandoverPolicy {
 
     /// Whether a copy to these disks would achieve something that a handover cannot: it reaches
     /// another node, or a disk that is emptier than the source's by a tenth of its size.
-    func spreadsData(to places: [Placement]) -> Bool {
-        guard hasSourceNodes(places) else { return true }
+    func spreadsData(to placements: [Placement]) -> Bool {
+        guard hasSourceNodes(placements) else { return true }
         return sourceDisks.contains { old in
-            guard let new = places.first(where: { $0.node == old.node }),
+            guard let new = placements.first(where: { $0.node == old.node }),
                 let disks = cluster.nodes[old.node]?.disks,
                 Int(max(old.disk, new.disk)) < disks.count
             else { return false }
@@ -99,28 +100,29 @@ struct HandoverPolicy {
     /// Returns a new group on the source's disks, or nil if a move to it would not be a handover.
     /// By default, it is led from another node than the source.
     func newGroup(ledBy wanted: NodeID? = nil, in placer: ReplicaPlacer) -> TargetChoice? {
-        let places = sourceDisks.map { Placement(replica: .none, node: $0.node, disk: $0.disk) }
-        guard cluster.groups[source]?.lacking == 0, objection(toNewGroupOn: places) == nil
+        let placements = sourceDisks.map { Placement(replica: .none, node: $0.node, disk: $0.disk) }
+        guard cluster.groups[source]?.lacking == 0, objection(toNewGroupOn: placements) == nil
         else { return nil }
-        for place in places {
+        for placement in placements {
             let wish = ReplicaPlacer.Wish(
-                bytes: 0, preference: .share, only: place.node, room: .enough)
-            guard cluster.nodes[place.node]?.isFit(disk: place.disk) == true,
+                bytes: 0, preference: .share, only: placement.node, space: .enough)
+            guard cluster.nodes[placement.node]?.isFit(disk: placement.disk) == true,
                 placer.best(for: wish).place != nil,
-                placer.lackOfRoom(at: place, for: 0, .enough) == nil
+                placer.lackOfSpace(at: placement, for: 0, .enough) == nil
             else { return nil }
         }
-        let others = places.map(\.node).filter { $0 != cluster.serving(source) }
+        let others = placements.map(\.node).filter { $0 != cluster.serving(source) }
         let leader = wanted ?? cluster.likelyLeader(on: others)
         return TargetChoice(
             group: .none,
-            formsOn: places.filter { $0.node == leader } + places.filter { $0.node != leader },
+            formsOn: placements.filter { $0.node == leader }
+                + placements.filter { $0.node != leader },
             grounds: "a new group on the same disks needs no copy", choosesLeader: true)
     }
 
     func isOnSource(_ node: NodeID) -> Bool { sourceDisks.contains { $0.node == node } }
 
-    private func hasSourceNodes(_ places: [Placement]) -> Bool {
-        places.count == sourceDisks.count && places.allSatisfy { isOnSource($0.node) }
+    private func hasSourceNodes(_ placements: [Placement]) -> Bool {
+        placements.count == sourceDisks.count && placements.allSatisfy { isOnSource($0.node) }
     }
 }

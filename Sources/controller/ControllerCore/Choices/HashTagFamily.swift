@@ -11,10 +11,10 @@ enum HashTagFamily {
     /// Returns a split key near `key` that divides no family: before the key's family, or after it
     /// if the range begins with it. Returns nil if the range has no other family.
     static func cut(near key: Bytes, in range: KeyRange) -> Bytes? {
-        guard let place = key.firstIndex(of: end) else { return key }
-        let first = Bytes(key[...place])
+        guard let index = key.firstIndex(of: end) else { return key }
+        let first = Bytes(key[...index])
         if compareBytes(range.start, first) < 0 { return first }
-        let next = Bytes(key[..<place]) + [end + 1]
+        let next = Bytes(key[..<index]) + [end + 1]
         return range.contains(next) ? next : nil
     }
 }

@@ -11,7 +11,7 @@ public struct KeyspacePolicy {
     static let indivisible =
         "a database is not split unless it was declared sharded: see kvctl database create --help"
     private static let reason =
-        "\(Table.ofNames) is kept together for multi-key commands (split.keys is off)"
+        "\(Table.keyspace) is kept together for multi-key commands (split.keys is off)"
 
     /// The restrictions that apply once `_keys` is split, even within one group.
     private static let restrictionsOfSplit =
@@ -27,7 +27,7 @@ public struct KeyspacePolicy {
     fileprivate var isTransactional: (TableID) -> Bool = { _ in false }
 
     fileprivate init(tables: Tables, isSplitAllowed: Bool, shards: Shards) {
-        table = tables.id(named: Table.ofNames)
+        table = tables.id(named: Table.keyspace)
         self.tables = tables.records
         colocated = tables.colocated
         self.isSplitAllowed = isSplitAllowed
@@ -134,7 +134,7 @@ extension ClusterView {
     /// recent transactions, whereas rules that enforce a limit (`split.rate`, `split.bytes`) use `keyspace`.
     var balancingKeyspace: KeyspacePolicy {
         var policy = keyspace
-        guard level < .colocation else { return policy }
+        guard formatVersion < .colocation else { return policy }
         policy.isTransactional = { [tables = loads.transactionalTables, now] in
             tables.contains($0, now: now)
         }

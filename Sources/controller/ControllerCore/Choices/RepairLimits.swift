@@ -25,7 +25,7 @@ struct RepairLimits: Sendable {
         var zones: [String: Bool] = [:]
         for node in nodes where !node.isInMaintenance {
             let isLost =
-                !node.isLive || node.loopIllness?.isFading == false
+                !node.isLive || node.loopDegradation?.isFading == false
                 || node.probation.isReplacementDue
             count += 1
             if !node.isLive { silent += 1 } else if isLost { ill += 1 }
@@ -36,8 +36,8 @@ struct RepairLimits: Sendable {
             disks.count += node.disks.count
             disks.lost += node.disks.indices.count { index in
                 node.disks[index].state == .failed
-                    || index < node.diskIllnesses.count
-                        && node.diskIllnesses[index].map { !$0.isFull && !$0.isFading } == true
+                    || index < node.diskDegradations.count
+                        && node.diskDegradations[index].map { !$0.isFull && !$0.isFading } == true
             }
         }
         let state = ill == 0 ? "lost" : silent == 0 ? "ill" : "lost or degraded"

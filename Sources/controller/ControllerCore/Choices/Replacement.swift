@@ -27,7 +27,7 @@ extension Controller {
     func places(now: Instant) -> ReplicaPlacer {
         // Both for look-up only.
         let lagging = Dictionary(grouping: lagging, by: \.node)
-        let retired = Dictionary(grouping: leftovers.retired.elements, by: \.node)
+        let retired = Dictionary(grouping: pendingDeletions.retired.elements, by: \.node)
         let sites = nodes.elements.map { node in
             let id = node.record.id
             let lag = lagging[id]?.first
@@ -47,35 +47,36 @@ extension Controller {
                     let disk = node.disks[index]
                     return ReplicaPlacer.Disk(
                         isHealthy: disk.state == .healthy || disk.state == .slow,
-                        isSlow: disk.state == .slow || node.illness(onDisk: UInt8(index)) != nil,
+                        isSlow: disk.state == .slow
+                            || node.degradation(onDisk: UInt8(index)) != nil,
                         freeBytes: disk.freeBytes,
                         totalBytes: disk.totalBytes, fileSystem: disk.fileSystem)
                 })
         }
-        var places = ReplicaPlacer(sites, reservedPercent: runtime[.disksReserved])
+        var placer = ReplicaPlacer(sites, reservedPercent: runtime[.disksReserved])
         for group in groups.elements.map(\.stored) + groups.planned {
-            for place in group.group.placements { places.take(place) }
-            for place in group.others { places.take(extra: place) }
+            for placement in group.group.placements { placer.take(placement) }
+            for placement in group.others { placer.take(extra: placement) }
         }
         for status in operations.open where !status.isProposed {
             let record = status.record
             if record.kind.bringsReplica {
                 let isComing = record.step != .swapping && record.step != .retracting
                 let bytes = isComing ? bytesToCopy(of: record.group) : 0
-                places.take(
+                placer.take(
                     status.destination ?? record.new,
                     bytes: bytes - min(bytes, status.copied.bytes), isReceiving: true)
-            } else if let work = record.work, work.moving != .none, !work.isTurned,
+            } else if let work = record.work, work.moving != .none, !work.isReversed,
                 !work.isHandover,
                 [.forming, .splitting, .switching, .copying].contains(record.step)
             {
                 let bytes = work.bytes - min(work.bytes, status.copied.bytes)
-                for place in groups[work.target]?.record.placements ?? [] {
-                    places.expect(bytes, at: place)
+                for placement in groups[work.target]?.record.placements ?? [] {
+                    placer.expect(bytes, at: placement)
                 }
             }
         }
-        return places
+        return placer
     }
 
     /// Chooses the node that replaces `old`; `.nowhere` adds a replica. If no other node qualifies,
@@ -83,9 +84,9 @@ extension Controller {
     /// spare that takes over from the same node, and `bytes` is the group's size.
     func choose(
         _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID = .none, _ room: ReplicaPlacer.Room = .beyondReserve,
+        with only: NodeID = .none, _ space: ReplicaPlacer.SpaceRequirement = .beyondReserve,
         avoiding avoided: [NodeID] = [], heir: NodeID? = nil, bytes: UInt64? = nil,
-        in places: ReplicaPlacer
+        in placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
         guard let group = groups[id] else {
             return .failure(DatabaseError(.refused, "there is no group \(id)"))
@@ -97,15 +98,15 @@ extension Controller {
             hintStores: group.stored.others.filter { $0.replica != old.replica }.map(\.node),
             from: old.node, heir: heir ?? self.successor(of: old.node, avoiding: avoided),
             only: only,
-            avoided: avoided, room: room)
-        let (other, passed) = places.best(for: wish)
+            avoided: avoided, space: space)
+        let (other, passed) = placer.best(for: wish)
         let skipped = passed.filter { $0.node == only || nodes[$0.node]?.wasWiped != true }
         var chosen = other
         if chosen == nil, only == .none || only == old.node, isVacant(old, in: group) {
             (wish.from, wish.only) = (.none, old.node)
-            chosen = places.best(for: wish).place
+            chosen = placer.best(for: wish).place
         }
-        guard let place = chosen else {
+        guard let placement = chosen else {
             let reasons = skipped.map { "\(name($0.node)): \($0.reason)" }
             return .failure(
                 DatabaseError(
@@ -121,9 +122,9 @@ extension Controller {
         }
         return .success(
             Replacement(
-                group: id, old: old, node: place.node, disk: place.disk,
-                isSpare: nodes[place.node]?.record.isSpare == true, bytes: bytes,
-                freeBytes: places.freeBytes(at: place), skipped: skipped))
+                group: id, old: old, node: placement.node, disk: placement.disk,
+                isSpare: nodes[placement.node]?.record.isSpare == true, bytes: bytes,
+                freeBytes: placer.freeBytes(at: placement), skipped: skipped))
     }
 
     /// Whether the replica is unusable although its node is up.

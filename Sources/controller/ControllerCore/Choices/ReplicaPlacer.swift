@@ -18,7 +18,7 @@ struct ReplicaPlacer: Sendable {
     }
 
     /// What a disk must have free.
-    enum Room: Sendable {
+    enum SpaceRequirement: Sendable {
         /// Enough for the copy, and `disks.reserved` after it.
         case beyondReserve
         /// Just enough for the copy: the target was chosen explicitly.
@@ -44,10 +44,10 @@ struct ReplicaPlacer: Sendable {
         var isReceiving = false
 
         /// The free space that remains once all copies in progress have arrived.
-        var roomBytes: UInt64? { freeBytes.map { $0 - min($0, awaitedBytes) } }
+        var spaceBytes: UInt64? { freeBytes.map { $0 - min($0, awaitedBytes) } }
         /// The used share of the disk once all copies have arrived, in thousandths.
         var fullness: UInt64 {
-            let used = totalBytes - min(totalBytes, roomBytes ?? totalBytes)
+            let used = totalBytes - min(totalBytes, spaceBytes ?? totalBytes)
             return used / max(1, totalBytes / 1_000)
         }
     }
@@ -94,7 +94,7 @@ struct ReplicaPlacer: Sendable {
         var only = NodeID.none
         /// Nodes that were tried and failed.
         var avoided: [NodeID] = []
-        var room = Room.beyondReserve
+        var space = SpaceRequirement.beyondReserve
         /// The new group only serves to balance load, so it can wait for healthy nodes.
         var isOptional = true
     }
@@ -137,31 +137,31 @@ struct ReplicaPlacer: Sendable {
     // MARK: What is there
 
     /// Counts a replica on the disk, and `bytes` that are still to be copied to it.
-    mutating func take(_ place: Placement, bytes: UInt64 = 0, isReceiving: Bool = false) {
-        sites.update(place.node) { site in
-            guard Int(place.disk) < site.disks.count else { return }
-            site.disks[Int(place.disk)].replicas += 1
-            if isReceiving { site.disks[Int(place.disk)].isReceiving = true }
+    mutating func take(_ placement: Placement, bytes: UInt64 = 0, isReceiving: Bool = false) {
+        sites.update(placement.node) { site in
+            guard Int(placement.disk) < site.disks.count else { return }
+            site.disks[Int(placement.disk)].replicas += 1
+            if isReceiving { site.disks[Int(placement.disk)].isReceiving = true }
         }
-        if bytes > 0 { expect(bytes, at: place) }
+        if bytes > 0 { expect(bytes, at: placement) }
     }
 
     /// Counts a replica that owns no data, such as a hint store.
-    mutating func take(extra place: Placement) {
-        take(place)
-        sites.update(place.node) { $0.extras += 1 }
+    mutating func take(extra placement: Placement) {
+        take(placement)
+        sites.update(placement.node) { $0.extras += 1 }
     }
 
     /// Counts bytes that are being copied to an existing replica.
-    mutating func expect(_ bytes: UInt64, at place: Placement) {
-        updateDisks(sharingSpaceWith: place) { $0.awaitedBytes += bytes }
+    mutating func expect(_ bytes: UInt64, at placement: Placement) {
+        updateDisks(sharingSpaceWith: placement) { $0.awaitedBytes += bytes }
     }
 
     private mutating func updateDisks(
-        sharingSpaceWith place: Placement, _ change: (inout Disk) -> Void
+        sharingSpaceWith placement: Placement, _ change: (inout Disk) -> Void
     ) {
-        sites.update(place.node) { site in
-            let index = Int(place.disk)
+        sites.update(placement.node) { site in
+            let index = Int(placement.disk)
             guard index < site.disks.count else { return }
             let fileSystem = site.disks[index].fileSystem
             for other in site.disks.indices
@@ -173,9 +173,11 @@ struct ReplicaPlacer: Sendable {
     }
 
     /// Returns the disk's free space as last reported, or nil if it was not reported.
-    func freeBytes(at place: Placement) -> UInt64? {
-        guard let site = sites[place.node], Int(place.disk) < site.disks.count else { return nil }
-        return site.disks[Int(place.disk)].freeBytes
+    func freeBytes(at placement: Placement) -> UInt64? {
+        guard let site = sites[placement.node], Int(placement.disk) < site.disks.count else {
+            return nil
+        }
+        return site.disks[Int(placement.disk)].freeBytes
     }
 
     /// Rules out `node` as a target, even as a last resort.
@@ -220,12 +222,12 @@ struct ReplicaPlacer: Sendable {
                 let disk = site.disks[index]
                 let rank = Rank(
                     isReplacementDue: site.isReplacementDue, isSlow: site.isSlow,
-                    isTight: !hasRoom(disk, for: wish.bytes, .beyondReserve),
+                    isTight: !hasSpace(disk, for: wish.bytes, .beyondReserve),
                     neighbours: site.location.overlap(with: others),
                     isLastResort: site.isLastResort, preference: preference(for: site, wish))
                 let fill = site.replicas * 1_000 / max(1, Int(site.weight))
-                let place = Placement(replica: .none, node: id, disk: UInt8(index))
-                best.add((fill, disk.totalBytes, place), rank: rank, fullness: disk.fullness)
+                let placement = Placement(replica: .none, node: id, disk: UInt8(index))
+                best.add((fill, disk.totalBytes, placement), rank: rank, fullness: disk.fullness)
             }
         }
         // Among similarly full disks, the largest has the most free space.
@@ -238,18 +240,19 @@ struct ReplicaPlacer: Sendable {
     /// Chooses and reserves disks for the replicas of a new group. Returns fewer than `count` if
     /// there are not enough.
     mutating func form(
-        count: Int, bytes: UInt64 = 0, sparesKept: Int = .max, room: Room, isOptional: Bool = true
+        count: Int, bytes: UInt64 = 0, sparesKept: Int = .max, space: SpaceRequirement,
+        isOptional: Bool = true
     ) -> [Placement] {
-        var places: [Placement] = []
-        while places.count < count {
+        var placements: [Placement] = []
+        while placements.count < count {
             let wish = Wish(
                 bytes: bytes, preference: .newGroup(sparesKept: sparesKept),
-                beside: places.map(\.node), room: room, isOptional: isOptional)
-            guard let place = best(for: wish).place else { break }
-            take(place, bytes: bytes)
-            places.append(place)
+                beside: placements.map(\.node), space: space, isOptional: isOptional)
+            guard let placement = best(for: wish).place else { break }
+            take(placement, bytes: bytes)
+            placements.append(placement)
         }
-        return places
+        return placements
     }
 
     /// Spares that could take a replica of any group, in order of id.
@@ -263,45 +266,45 @@ struct ReplicaPlacer: Sendable {
         let usual = sites.elements.filter { !$0.isSpare && $0.objection == nil }
         let replicas = usual.reduce(0) { $0 + $1.replicas - $1.extras }
         let weight = usual.reduce(0) { $0 + Int($1.weight) }
-        var places = self
+        var placer = self
         for site in sites.elements where site.isLastResort {
-            places.sites.update(site.node) { $0.isLastResort = false }
+            placer.sites.update(site.node) { $0.isLastResort = false }
         }
         for site in sites.elements where site.objection == nil {
             let hasShare = (site.replicas - site.extras - 1) * weight >= replicas * Int(site.weight)
             guard site.isSpare || hasShare else { continue }
-            places.sites.update(site.node) { site in
+            placer.sites.update(site.node) { site in
                 site.objection = site.isSpare ? "is a spare" : "has its share of replicas"
             }
         }
-        return places
+        return placer
     }
 
     /// Excludes degraded nodes, from which repair would move a working replica away again.
     func withoutDegraded() -> ReplicaPlacer {
-        var places = self
+        var placer = self
         for site in sites.elements where site.isSlow || site.isReplacementDue {
-            places.sites.update(site.node) { $0.isLastResort = false }
+            placer.sites.update(site.node) { $0.isLastResort = false }
         }
-        return places
+        return placer
     }
 
     /// The candidates once a copy of `bytes` to `place` is rolled back. Valid only for the group of
     /// that copy.
-    func withoutCopy(of bytes: UInt64, to place: Placement) -> ReplicaPlacer {
-        var places = self
-        places.vacated.append(place.node)
-        places.updateDisks(sharingSpaceWith: place) {
+    func withoutCopy(of bytes: UInt64, to placement: Placement) -> ReplicaPlacer {
+        var placer = self
+        placer.vacated.append(placement.node)
+        placer.updateDisks(sharingSpaceWith: placement) {
             $0.freeBytes = $0.freeBytes.map { $0 + bytes }
         }
-        return places
+        return placer
     }
 
     /// The candidates once these hint stores are removed. Valid only for their group.
     func withoutHintStores(_ stores: [Placement]) -> ReplicaPlacer {
-        var places = self
-        places.vacated += stores.map(\.node)
-        return places
+        var placer = self
+        placer.vacated += stores.map(\.node)
+        return placer
     }
 
     // MARK: Failure domains
@@ -320,9 +323,9 @@ struct ReplicaPlacer: Sendable {
             // Balancing chooses both nodes of a move, and respects the reserve.
             case .share:
                 wish.group != .none
-                    && (wish.only == .none || wish.from == .none || wish.room == .enough)
+                    && (wish.only == .none || wish.from == .none || wish.space == .enough)
             case .newGroup(let kept):
-                (wish.room == .any || !wish.isOptional) && (!site.isSpare || spares.count >= kept)
+                (wish.space == .any || !wish.isOptional) && (!site.isSpare || spares.count >= kept)
             }
         if let objection = site.objection, !(site.isLastResort && isNeeded) { return objection }
         if wish.avoided.contains(site.node) { return "was tried before and failed" }
@@ -350,11 +353,11 @@ struct ReplicaPlacer: Sendable {
         var best = Shortlist<Int, Int>()
         var lack = "no healthy disk"
         for (index, disk) in site.disks.enumerated() where disk.isHealthy {
-            guard hasRoom(disk, for: wish.bytes, wish.room) else {
-                lack = lackOfRoom(on: disk, for: wish.bytes)
+            guard hasSpace(disk, for: wish.bytes, wish.space) else {
+                lack = lackOfSpace(on: disk, for: wish.bytes)
                 continue
             }
-            let isTight = !hasRoom(disk, for: wish.bytes, .beyondReserve)
+            let isTight = !hasSpace(disk, for: wish.bytes, .beyondReserve)
             best.add(
                 index, rank: (disk.isSlow ? 2 : 0) + (isTight ? 1 : 0), fullness: disk.fullness)
         }
@@ -366,15 +369,19 @@ struct ReplicaPlacer: Sendable {
     }
 
     /// Explains why a disk cannot accept `bytes` more. Nil if it can, or if its space is unknown.
-    func lackOfRoom(at place: Placement, for bytes: UInt64, _ room: Room) -> String? {
-        guard let site = sites[place.node], Int(place.disk) < site.disks.count else { return nil }
-        let disk = site.disks[Int(place.disk)]
-        return hasRoom(disk, for: bytes, room) ? nil : lackOfRoom(on: disk, for: bytes)
+    func lackOfSpace(at placement: Placement, for bytes: UInt64, _ space: SpaceRequirement)
+        -> String?
+    {
+        guard let site = sites[placement.node], Int(placement.disk) < site.disks.count else {
+            return nil
+        }
+        let disk = site.disks[Int(placement.disk)]
+        return hasSpace(disk, for: bytes, space) ? nil : lackOfSpace(on: disk, for: bytes)
     }
 
-    private func hasRoom(_ disk: Disk, for bytes: UInt64, _ room: Room) -> Bool {
-        guard let free = disk.roomBytes else { return true }
-        return switch room {
+    private func hasSpace(_ disk: Disk, for bytes: UInt64, _ space: SpaceRequirement) -> Bool {
+        guard let free = disk.spaceBytes else { return true }
+        return switch space {
         case .any: true
         case .enough: free >= Self.bytesNeeded(for: bytes)
         case .beyondReserve:
@@ -382,11 +389,11 @@ struct ReplicaPlacer: Sendable {
         }
     }
 
-    private func lackOfRoom(on disk: Disk, for bytes: UInt64) -> String {
+    private func lackOfSpace(on disk: Disk, for bytes: UInt64) -> String {
         let free =
-            quantity(disk.roomBytes ?? 0) + " free"
+            quantity(disk.spaceBytes ?? 0) + " free"
             + (disk.awaitedBytes > 0 ? " after copies in progress" : "")
-        return hasRoom(disk, for: bytes, .enough)
+        return hasSpace(disk, for: bytes, .enough)
             ? "\(free), \(quantity(reserve(of: disk))) are reserved (disks.reserved) unless "
                 + "the node is chosen explicitly"
             : "\(free), \(quantity(Self.bytesNeeded(for: bytes))) needed"

@@ -31,7 +31,7 @@ struct ShardCuts {
         guard table.partitioning == .range else {
             return Self.virtualRange(of: key).flatMap { boundary($0) ?? boundary($0 + 1) }
         }
-        let key = table.name == Table.ofNames ? HashTagFamily.cut(near: key, in: shard.range) : key
+        let key = table.name == Table.keyspace ? HashTagFamily.cut(near: key, in: shard.range) : key
         return key.flatMap { shard.range.contains($0) && $0 != first ? $0 : nil }
     }
 

@@ -7,7 +7,7 @@ enum TableRules {
     /// Why this creation is refused, or nil.
     static func objection(
         to request: TableRequest, splitBytesMax: Int, recordBytesMax: Int = .max,
-        at level: FormatVersion
+        at formatVersion: FormatVersion
     ) -> DatabaseError? {
         guard
             case .create(
@@ -15,7 +15,7 @@ enum TableRules {
                 request
         else { return nil }
         if quorum != nil {
-            if level < .quorumTables { return formatVersionTooLow(level) }
+            if formatVersion < .quorumTables { return formatVersionTooLow(formatVersion) }
             guard partitioning != .range else {
                 return DatabaseError(
                     .invalidRequest, "a quorum table must be a HASH table, not a RANGE table")
@@ -27,28 +27,28 @@ enum TableRules {
                 )
             }
         }
-        if acks != .majority, level < .consistencyLevels {
+        if acks != .majority, formatVersion < .consistencyLevels {
             return DatabaseError(
                 .refused,
                 "a table with writes at a consistency level other than majority needs format "
-                    + "version 4, but the cluster is at \(level.rawValue): see kvctl upgrade "
+                    + "version 4, but the cluster is at \(formatVersion.rawValue): see kvctl upgrade "
                     + "status")
         }
-        let isOfNames = name == Table.ofNames
-        if isOfNames, level < .loggedUpdates {
+        let isKeyspace = name == Table.keyspace
+        if isKeyspace, formatVersion < .loggedUpdates {
             return DatabaseError(
                 .refused,
                 "Redis string keys (SET, GET) need cluster format version 2, but the cluster "
-                    + "is at \(level.rawValue): see kvctl upgrade status")
+                    + "is at \(formatVersion.rawValue): see kvctl upgrade status")
         }
-        guard !isOfNames || partitioning == .range else {
+        guard !isKeyspace || partitioning == .range else {
             return DatabaseError(
                 .invalidRequest,
                 "table \(name) must be a RANGE table, because Redis keys are stored in order")
         }
         let database = DatabaseID(tableName: name)
         if database?.hasTables == false || partitioning.usesSlots {
-            if level < .databases { return lacksDatabases(at: level) }
+            if formatVersion < .databases { return lacksDatabases(at: formatVersion) }
             guard quorum == nil, partitioning.usesSlots || partitioning == .range && splits.isEmpty
             else {
                 return DatabaseError(
@@ -89,21 +89,22 @@ enum TableRules {
         case .range:
             return objection(to: splits, bytesMax: splitBytesMax)
                 ?? ranges(of: partitioning, splits: splits).lazy
-                .compactMap { $0.objection(at: level, recordBytesMax: recordBytesMax) }.first
+                .compactMap { $0.objection(at: formatVersion, recordBytesMax: recordBytesMax) }
+                .first
         }
     }
 
-    static func formatVersionTooLow(_ level: FormatVersion) -> DatabaseError {
+    static func formatVersionTooLow(_ formatVersion: FormatVersion) -> DatabaseError {
         DatabaseError(
             .refused,
-            "quorum tables need format version 5, but the cluster is at \(level.rawValue): see "
+            "quorum tables need format version 5, but the cluster is at \(formatVersion.rawValue): see "
                 + "kvctl upgrade status")
     }
 
-    static func lacksDatabases(at level: FormatVersion) -> DatabaseError {
+    static func lacksDatabases(at formatVersion: FormatVersion) -> DatabaseError {
         DatabaseError(
             .refused,
-            "databases and FLUSHDB need format version 6, but the cluster is at \(level.rawValue): see "
+            "databases and FLUSHDB need format version 6, but the cluster is at \(formatVersion.rawValue): see "
                 + "kvctl upgrade status")
     }
 

@@ -27,19 +27,19 @@ extension Controller {
     // MARK: Leaders
 
     /// Records that a group is served. A change of leader is logged later, with related changes.
-    mutating func noteService(of id: GroupID, now: Instant) {
+    mutating func recordService(of id: GroupID, now: Instant) {
         guard let group = groups[id], let former = group.former else { return }
         groups.update(id) { $0.former = nil }
         // It led all the time; this controller had not heard it yet, and nominated another one.
         if former.node == .none, group.leader.term < group.nomination?.term ?? .none { return }
-        chronicle.leaders.note(
+        eventDebouncer.leaders.record(
             LeaderChange(
                 group: id, from: former.node, to: group.leader.node, reason: former.reason,
                 gap: now - former.since, isPlanned: former.isPlanned), now: now)
     }
 
-    mutating func tellLeaders(now: Instant, into effects: inout ControllerEffects) {
-        for list in chronicle.leaders.takeSettled(now: now) {
+    mutating func notifyLeaders(now: Instant, into effects: inout ControllerEffects) {
+        for list in eventDebouncer.leaders.takeSettled(now: now) {
             let groups = list.map(\.group).sorted()
             let nodes = Set(list.flatMap { [$0.from, $0.to] }).filter { $0 != .none }.sorted()
             let from = list[0].from
@@ -65,7 +65,7 @@ extension Controller {
             text += " and \(leaders.count - Self.namesMax) more nodes lead other groups"
         }
         if isSame { text += " again" }
-        text += event.text(at: level)
+        text += event.text(at: formatVersion)
         let gap = changes.map(\.gap).max() ?? .zero
         guard gap >= .milliseconds(1) else { return text }
         let time = "\(Self.counted(gap.count / 1_000_000)) ms"
@@ -86,8 +86,8 @@ extension Controller {
     mutating func tellDaemons(
         _ daemons: [FormatUpgrade.Daemon], now: Instant, into effects: inout ControllerEffects
     ) {
-        let news = chronicle.daemons.news(
-            of: daemons, isSettling: now - actingSince < Self.settling, now: now)
+        let news = eventDebouncer.daemons.news(
+            of: daemons, isSettling: now - activeSince < Self.settling, now: now)
         guard !news.isEmpty else { return }
         decide(
             news.prefix(Self.namesMax).joined(separator: "; ")
@@ -101,18 +101,18 @@ extension Controller {
     mutating func observe(
         _ findings: [ObservedFinding], now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing else { return }
-        let news = chronicle.findings.news(of: findings, next: log.next, now: now)
-        tell(news, as: .finding, now: now, into: &effects)
+        guard isActive else { return }
+        let news = eventDebouncer.findings.news(of: findings, next: log.next, now: now)
+        notify(news, as: .finding, now: now, into: &effects)
     }
 
     mutating func observe(_ alerts: [Alert], now: Instant, into effects: inout ControllerEffects) {
-        guard isActing else { return }
-        let news = chronicle.alerts.news(of: alerts, next: log.next)
-        tell(news, as: .alert, now: now, into: &effects)
+        guard isActive else { return }
+        let news = eventDebouncer.alerts.news(of: alerts, next: log.next)
+        notify(news, as: .alert, now: now, into: &effects)
     }
 
-    private mutating func tell(
+    private mutating func notify(
         _ news: [FindingChanges.News], as kind: Decision.Kind, now: Instant,
         into effects: inout ControllerEffects
     ) {
@@ -120,11 +120,12 @@ extension Controller {
             switch one {
             case .found(let event, let links):
                 decide(
-                    event.text(at: level), event: event, kind: kind, links: links, now: now,
+                    event.text(at: formatVersion), event: event, kind: kind, links: links, now: now,
                     into: &effects)
             case .over(let event, let links, let told):
                 decide(
-                    "resolved: \(event.text(at: level))", event: .plain(.resolved), kind: .relief,
+                    "resolved: \(event.text(at: formatVersion))", event: .plain(.resolved),
+                    kind: .relief,
                     cause: told, links: links, now: now, into: &effects)
             }
         }

@@ -15,7 +15,7 @@ struct DaemonChanges: Sendable {
         var isUp = false
         /// Empty while it is not known.
         var version = ""
-        var pace = Pace(longest: .seconds(600))
+        var pace = LogThrottle(longest: .seconds(600))
     }
 
     /// For look-up only.

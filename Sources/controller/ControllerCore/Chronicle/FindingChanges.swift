@@ -41,7 +41,7 @@ struct FindingChanges: Sendable {
         var told: UInt64 = 0
         /// Whether the finding was logged earlier, and then logged as resolved.
         var wasOver = false
-        var pace = Pace(longest: .seconds(600))
+        var pace = LogThrottle(longest: .seconds(600))
     }
 
     private static let patience = Nanoseconds.seconds(10)
@@ -75,8 +75,8 @@ struct FindingChanges: Sendable {
         // For look-up only.
         var places: [Identity: Int] = [:]
         var counts: [String: (open: Int, all: Int)] = [:]
-        for (place, one) in known.enumerated() {
-            places[one.identity] = place
+        for (index, one) in known.enumerated() {
+            places[one.identity] = index
             counts[one.code, default: (0, 0)].all += 1
             if one.isThere || one.told != 0 { counts[one.code, default: (0, 0)].open += 1 }
         }
@@ -86,19 +86,19 @@ struct FindingChanges: Sendable {
             let text = finding.text
             let identity = Identity.linked(code: finding.code, finding.links.primary)
             if places[identity] == nil, legacyCodes.contains(finding.code),
-                let place = places.removeValue(
+                let index = places.removeValue(
                     forKey: .legacy(code: finding.code, LegacyEvents.identity(ofFinding: text)))
             {
-                known[place].identity = identity
-                known[place].links = finding.links
-                places[identity] = place
+                known[index].identity = identity
+                known[index].links = finding.links
+                places[identity] = index
             }
             let (open, all) = counts[finding.code] ?? (0, 0)
-            if let place = places[identity] {
+            if let index = places[identity] {
                 // The resolution repeats what was logged.
-                if found.insert(place).inserted, known[place].told == 0 {
-                    known[place].text = text
-                    known[place].links = finding.links
+                if found.insert(index).inserted, known[index].told == 0 {
+                    known[index].text = text
+                    known[index].links = finding.links
                 }
             } else if open < Self.countMax, all < Self.rememberedMax {
                 places[identity] = known.count
@@ -111,18 +111,18 @@ struct FindingChanges: Sendable {
             }
         }
         var news: [News] = []
-        for place in known.indices {
-            let isThere = found.contains(place)
-            if known[place].isThere != isThere {
-                (known[place].isThere, known[place].since) = (isThere, now)
+        for index in known.indices {
+            let isThere = found.contains(index)
+            if known[index].isThere != isThere {
+                (known[index].isThere, known[index].since) = (isThere, now)
             }
-            let one = known[place]
+            let one = known[index]
             guard isThere != (one.told != 0), now - one.since >= Self.patience,
                 one.pace.allows(now)
             else { continue }
-            known[place].told = isThere ? next + UInt64(news.count) : 0
-            if !isThere { known[place].wasOver = true }
-            known[place].pace.told(now)
+            known[index].told = isThere ? next + UInt64(news.count) : 0
+            if !isThere { known[index].wasOver = true }
+            known[index].pace.told(now)
             let event = ClusterEvent.finding(code: one.code, message: one.text)
             news.append(
                 isThere ? .found(event, one.links) : .over(event, one.links, told: one.told))

@@ -25,7 +25,7 @@ struct LeaderChange: Hashable, Sendable {
     /// An upper bound on how long the group was unavailable.
     var gap: Nanoseconds
     var isPlanned = false
-    /// Set by `LeaderChanges.note`.
+    /// Set by `LeaderChanges.record`.
     var at = Instant.origin
 }
 
@@ -38,10 +38,10 @@ struct LeaderChanges: Sendable {
     private var changes: [LeaderChange] = []
     private var firstAt = Instant.origin
     private var lastAt = Instant.origin
-    private var pace = Pace(longest: .seconds(30))
+    private var pace = LogThrottle(longest: .seconds(30))
 
     /// Records that a group has a new leader.
-    mutating func note(_ change: LeaderChange, now: Instant) {
+    mutating func record(_ change: LeaderChange, now: Instant) {
         if changes.isEmpty { firstAt = now }
         lastAt = now
         // Successive failures are one event, but a handover neither hides nor borrows another reason.
@@ -64,13 +64,13 @@ struct LeaderChanges: Sendable {
         else { return [] }
         var lists: [[LeaderChange]] = []
         for change in changes {
-            let place = lists.firstIndex { list in
+            let index = lists.firstIndex { list in
                 list[0].from == change.from && list[0].reason == change.reason
                     && (list[0].to == list[0].from) == (change.to == change.from)
                     && change.at - list[0].at < Self.patience
                     && !list.contains { $0.group == change.group }
             }
-            if let place { lists[place].append(change) } else { lists.append([change]) }
+            if let index { lists[index].append(change) } else { lists.append([change]) }
         }
         changes.removeAll()
         pace.told(now)

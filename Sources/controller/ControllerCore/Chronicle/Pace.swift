@@ -3,22 +3,22 @@
 import KVBase
 
 /// Rate-limits a recurring log entry with growing pauses, so that it cannot flood the log.
-struct Pace: Sendable {
+struct LogThrottle: Sendable {
     private static let shortest = Nanoseconds.seconds(1)
 
     /// The longest pause between two entries.
     let longest: Nanoseconds
-    private var toldAt: Instant?
+    private var reportedAt: Instant?
     private var pause = Nanoseconds.zero
 
     init(longest: Nanoseconds) { self.longest = longest }
 
-    func allows(_ now: Instant) -> Bool { toldAt.map { now - $0 >= pause } ?? true }
+    func allows(_ now: Instant) -> Bool { reportedAt.map { now - $0 >= pause } ?? true }
 
     /// Records that the entry was logged now.
     mutating func told(_ now: Instant) {
-        let wasCalm = toldAt.map { now - $0 >= longest * 2 } ?? true
+        let wasCalm = reportedAt.map { now - $0 >= longest * 2 } ?? true
         pause = wasCalm ? Self.shortest : min(pause * 2, longest)
-        toldAt = now
+        reportedAt = now
     }
 }

@@ -20,7 +20,7 @@ extension Controller {
     mutating func observe(
         _ links: [TransactionLink], now: Instant, into effects: inout ControllerEffects
     ) {
-        guard level >= .colocation else { return }
+        guard formatVersion >= .colocation else { return }
         var changed = SortedRecords<TableID, Table>()
         var decisions = 0
         for link in links {
@@ -104,7 +104,7 @@ extension Controller {
         }
         decide(
             text, event: .plain(.ruleNotice), table: records.first?.name, now: now, into: &effects)
-        storeColocation(of: records, then: .answer(request), into: &effects)
+        storeColocation(of: records, then: .response(request), into: &effects)
     }
 
     mutating func endReunion(of id: TableID, into effects: inout ControllerEffects) {
@@ -165,7 +165,7 @@ extension Controller {
             return DatabaseError(
                 .refused, "table \(table.name) is a quorum table, which has no transactions")
         }
-        if table.database != nil, table.name != Table.ofNames {
+        if table.database != nil, table.name != Table.keyspace {
             return DatabaseError(
                 .refused,
                 "table \(table.name) belongs to a database whose transactions cannot include tables"

@@ -74,7 +74,7 @@ struct ReunionRule: Rule {
         guard let (shard, target) = Reunion.nextMove(among: parts) else {
             return Proposal(action: .endReunion(table.id))
         }
-        guard cluster.mode(of: .repair) != .off, cluster.hasRoomToAct(.repair),
+        guard cluster.mode(of: .repair) != .off, cluster.hasFreeSlot(.repair),
             !cluster.isRefused(.repair, .shard(shard)),
             cluster.stopped(.repair, now: cluster.now, where: { isMember($0.work?.table) }) == nil
         else { return nil }
@@ -102,6 +102,6 @@ extension ClusterView {
         if let home = (histories[shard.id] ?? parent)?.home, home != .none { return home }
         guard let running, running.isAutomatic, let work = running.work, work.moving == shard.id
         else { return shard.group }
-        return work.isTurned ? work.target : work.source
+        return work.isReversed ? work.target : work.source
     }
 }

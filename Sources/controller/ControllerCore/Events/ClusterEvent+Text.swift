@@ -5,8 +5,8 @@ import ShardCore
 
 extension ClusterEvent {
     /// The text to store at a format version. Callers may append details.
-    func text(at level: FormatVersion) -> String {
-        level >= .typedEvents ? text : LegacyEvents.sentence(for: self) ?? text
+    func text(at formatVersion: FormatVersion) -> String {
+        formatVersion >= .typedEvents ? text : LegacyEvents.sentence(for: self) ?? text
     }
 
     private var text: String {

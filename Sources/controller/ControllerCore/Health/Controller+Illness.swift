@@ -19,20 +19,20 @@ extension Controller {
         of id: NodeID, now: Instant, into effects: inout ControllerEffects
     ) {
         guard let node = nodes[id] else { return }
-        let wasIll = node.illness
+        let wasDegraded = node.degradation
         let wellAfter = wellAfter(node)
         let loop: String? =
             node.loopDelay <= settings.loopDelayMax
                 || !nodes.isOutlier(id, delay: node.loopDelay, now: now)
             ? nil : "its event loop stalled for \(milliseconds(node.loopDelay))"
         let symptoms = peerComparison.symptoms(of: id)
-        let loopIllness = Degradation.after(
-            node.loopIllness, overLimit: loop, relative: symptoms.stall, wellAfter: wellAfter,
+        let loopDegradation = Degradation.after(
+            node.loopDegradation, overLimit: loop, relative: symptoms.stall, wellAfter: wellAfter,
             now: now)
-        let diskIllnesses = node.disks.enumerated().map { index, disk -> Degradation? in
+        let diskDegradations = node.disks.enumerated().map { index, disk -> Degradation? in
             // A failed disk is another matter: its replicas are gone.
             guard disk.state != .failed else { return nil }
-            let before = index < node.diskIllnesses.count ? node.diskIllnesses[index] : nil
+            let before = index < node.diskDegradations.count ? node.diskDegradations[index] : nil
             let stalls = judgeStall(ofDisk: index, on: node, now: now)
             var standsOut: Bool {
                 (before != nil || node.delays.isConfirmed(disk, index: index))
@@ -47,31 +47,34 @@ extension Controller {
                     "its disk \(disk.path) takes \(milliseconds(disk.logDelay)) for a log write "
                         + "and \(milliseconds(disk.engineDelay)) for a read"
                 }
-            var illness = Degradation.after(
+            var degradation = Degradation.after(
                 before, overLimit: reason, relative: symptoms.disk(index) ?? stalls,
                 wellAfter: wellAfter,
                 now: now)
-            if reason != nil { illness?.isFull = disk.state == .full }
-            return illness
+            if reason != nil { degradation?.isFull = disk.state == .full }
+            return degradation
         }
-        guard loopIllness != nil || wasIll != nil || diskIllnesses.contains(where: { $0 != nil })
+        guard
+            loopDegradation != nil || wasDegraded != nil
+                || diskDegradations.contains(where: { $0 != nil })
         else { return }
         nodes.update(id) { node in
-            node.loopIllness = loopIllness
-            node.diskIllnesses = diskIllnesses
+            node.loopDegradation = loopDegradation
+            node.diskDegradations = diskDegradations
         }
-        if !node.isSlow, nodes[id]?.isSlow == true { noteFailure(of: id, now: now) }
-        let isIll = nodes[id]?.illness
-        if let isIll, wasIll == nil {
+        if !node.isSlow, nodes[id]?.isSlow == true { recordFailure(of: id, now: now) }
+        let isDegraded = nodes[id]?.degradation
+        if let isDegraded, wasDegraded == nil {
             nodes.update(id) { $0.unsettledAt = now }
             let isRelapse = node.recoveredAt.map { now - $0 < Self.relapseMax } ?? false
             nodes.update(id) { $0.relapses = isRelapse ? $0.relapses + 1 : 0 }
             decide(
-                "\(node.record.name) is degraded: \(isIll.reason)", event: .plain(.nodeDegraded),
+                "\(node.record.name) is degraded: \(isDegraded.reason)",
+                event: .plain(.nodeDegraded),
                 nodes: [id], now: now,
                 into: &effects)
             evacuate(into: &effects)
-        } else if isIll == nil, let wasIll {
+        } else if isDegraded == nil, let wasDegraded {
             nodes.update(id) { $0.unsettledAt = now }
             nodes.update(id) { $0.recoveredAt = now }
             // Cancel nominations that were meant to replace a leader here, which has stayed.
@@ -79,7 +82,7 @@ extension Controller {
             decide(
                 "\(node.record.name) is healthy again: good reports for "
                     + "\(milliseconds(wellAfter)), after it was degraded for "
-                    + "\(milliseconds(now - wasIll.since))", event: .plain(.nodeHealthy),
+                    + "\(milliseconds(now - wasDegraded.since))", event: .plain(.nodeHealthy),
                 nodes: [id], now: now,
                 into: &effects)
         }

@@ -5,10 +5,10 @@ import ShardCore
 
 extension Controller {
     /// Records that the node lost its connection, fell silent or became degraded.
-    mutating func noteFailure(of id: NodeID, now: Instant) {
+    mutating func recordFailure(of id: NodeID, now: Instant) {
         guard settings.detectsGrayFailures, let node = nodes[id] else { return }
         guard !node.isInMaintenance else { return excuse([id], now: now) }
-        nodes.update(id) { $0.probation.noteFailure(now: now) }
+        nodes.update(id) { $0.probation.recordFailure(now: now) }
         let running = nodes.pulses.elements.lazy.filter { !$0.isDown }
         let failed: [Pulse] = running.filter { pulse in
             pulse.failedAt.map { now - $0 <= Probation.coincidence } ?? false
@@ -31,7 +31,7 @@ extension Controller {
     ) {
         guard let node = nodes[id] else { return }
         var probation = node.probation
-        let change = probation.advance(now: now, isIll: node.isSlow) {
+        let change = probation.advance(now: now, isDegraded: node.isSlow) {
             peers(of: node).compactMap { nodes[$0]?.probation.score }.upperMedian ?? 0
         }
         apply(probation, change, to: node, now: now, into: &effects)
@@ -61,7 +61,7 @@ extension Controller {
     ) {
         let id = node.record.id
         nodes.update(id) { $0.probation = probation }
-        if level >= .storedProbation, probation.record != node.probation.record {
+        if formatVersion >= .storedProbation, probation.record != node.probation.record {
             store(transaction(saving: probation, of: id), then: .nothing, into: &effects)
         }
         guard let change else { return }
@@ -103,7 +103,7 @@ extension Controller {
     /// The transaction is empty below format version 6.
     func transaction(saving probation: Probation, of id: NodeID) -> MetadataTransaction {
         var transaction = MetadataTransaction()
-        guard level >= .storedProbation else { return transaction }
+        guard formatVersion >= .storedProbation else { return transaction }
         if probation.record.isEmpty {
             transaction.changes = [.delete(key: StoreKey.probation(id))]
         } else {

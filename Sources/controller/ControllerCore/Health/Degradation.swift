@@ -36,10 +36,12 @@ public struct Degradation: Hashable, Sendable {
     ) -> Degradation? {
         let passed = before.map { now - $0.judgedAt } ?? .zero
         guard let reason = overLimit ?? relative else {
-            guard var illness = before, now - illness.shownAt < wellAfter else { return nil }
-            illness.judgedAt = now
-            illness.lasted = illness.lasted - passed
-            return illness
+            guard var degradation = before, now - degradation.shownAt < wellAfter else {
+                return nil
+            }
+            degradation.judgedAt = now
+            degradation.lasted = degradation.lasted - passed
+            return degradation
         }
         return Degradation(
             since: before?.since ?? now, shownAt: now, judgedAt: now,
@@ -49,25 +51,29 @@ public struct Degradation: Hashable, Sendable {
 }
 
 extension NodeStatus {
-    public var isIll: Bool { loopIllness != nil || diskIllnesses.contains { $0 != nil } }
+    public var isDegraded: Bool {
+        loopDegradation != nil || diskDegradations.contains { $0 != nil }
+    }
 
     /// Whether the node is degraded for a reason other than a full disk.
-    var isSlow: Bool { loopIllness != nil || diskIllnesses.contains { $0?.isFull == false } }
+    var isSlow: Bool { loopDegradation != nil || diskDegradations.contains { $0?.isFull == false } }
 
     /// The degradation of the event loop, or else that of the first degraded disk.
-    public var illness: Degradation? { loopIllness ?? diskIllnesses.lazy.compactMap { $0 }.first }
+    public var degradation: Degradation? {
+        loopDegradation ?? diskDegradations.lazy.compactMap { $0 }.first
+    }
 
     /// Returns the degradation that affects the replicas on this disk.
-    func illness(onDisk disk: UInt8) -> Degradation? {
-        if let loopIllness { return loopIllness }
-        return Int(disk) < diskIllnesses.count ? diskIllnesses[Int(disk)] : nil
+    func degradation(onDisk disk: UInt8) -> Degradation? {
+        if let loopDegradation { return loopDegradation }
+        return Int(disk) < diskDegradations.count ? diskDegradations[Int(disk)] : nil
     }
 
     /// The warning for an operator who moves a leader to a replica on this disk.
     public func leadershipWarning(disk: UInt8) -> String? {
-        if let illness = illness(onDisk: disk) {
+        if let degradation = degradation(onDisk: disk) {
             return
-                "\(record.name) is degraded (\(illness.reason)), so the leader may be moved away again"
+                "\(record.name) is degraded (\(degradation.reason)), so the leader may be moved away again"
         }
         return probation.isActive
             ? "\(record.name) is on probation after \(probation.summary)" : nil
@@ -78,7 +84,7 @@ extension NodeStatus {
 
     /// Like `isFit`, but a passing stall does not count.
     func isSound(disk: UInt8) -> Bool {
-        isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue
+        isLive && degradation(onDisk: disk) == nil && !probation.isReplacementDue
     }
 
     /// Whether the latest heartbeat alone shows the disk as slow, whatever other nodes report.
@@ -90,14 +96,14 @@ extension NodeStatus {
     /// the rest of the cluster.
     public func slowDisks(patience: Nanoseconds) -> [(path: String, isIll: Bool)] {
         // A process that is being stalled measures slow writes on any disk.
-        guard loopIllness?.isRelative != true else { return [] }
+        guard loopDegradation?.isRelative != true else { return [] }
         return disks.indices.compactMap { index in
-            let illness = index < diskIllnesses.count ? diskIllnesses[index] : nil
+            let degradation = index < diskDegradations.count ? diskDegradations[index] : nil
             let isReported =
                 disks[index].state == .slow
-                ? illness != nil || delays.slowTime(ofDisk: index) >= patience
-                : illness?.isFull == false && loopIllness == nil
-            return isReported ? (disks[index].path, illness != nil) : nil
+                ? degradation != nil || delays.slowTime(ofDisk: index) >= patience
+                : degradation?.isFull == false && loopDegradation == nil
+            return isReported ? (disks[index].path, degradation != nil) : nil
         }
     }
 }
@@ -132,16 +138,18 @@ extension ClusterView {
             let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"
             return node.groups.map { ($0, reason) }
         }
-        guard node.isIll, node.isLive else { return [] }
+        guard node.isDegraded, node.isLive else { return [] }
         return node.groups.compactMap { group in
             guard let status = groups[group],
                 let index = status.placementIndex(node: node.record.id),
-                let illness = node.illness(onDisk: status.record.placements[index].disk),
+                let degradation = node.degradation(onDisk: status.record.placements[index].disk),
                 // A replica that is merely slower than its peers does little harm as a follower.
-                illness.lasted >= settings.illAfter * (illness.isRelative ? 10 : 1)
+                degradation.lasted >= settings.degradedAfter * (degradation.isRelative ? 10 : 1)
             else { return nil }
-            let seconds = illness.lasted.count / 1_000_000_000
-            return (group, "\(node.record.name) is degraded for \(seconds) s: \(illness.reason)")
+            let seconds = degradation.lasted.count / 1_000_000_000
+            return (
+                group, "\(node.record.name) is degraded for \(seconds) s: \(degradation.reason)"
+            )
         }
     }
 }

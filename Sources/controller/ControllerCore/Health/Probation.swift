@@ -60,13 +60,13 @@ public struct Probation: Sendable {
             .joined(separator: " and ")
     }
 
-    mutating func noteFailure(now: Instant) {
+    mutating func recordFailure(now: Instant) {
         failedAt = now
         if pending == nil { pending = (.interruption, now) }
     }
 
     /// The node came back from the failure as a new process.
-    mutating func noteRestart() {
+    mutating func recordRestart() {
         if pending?.kind == .interruption { pending?.kind = .crash }
     }
 
@@ -86,7 +86,7 @@ public struct Probation: Sendable {
     /// Call with each heartbeat. A term does not run while the node is degraded. `peerScore`
     /// returns the typical score of its peers: where all nodes fail now and then, a node must be
     /// clearly worse than they are.
-    mutating func advance(now: Instant, isIll: Bool, peerScore: () -> UInt64) -> Change? {
+    mutating func advance(now: Instant, isDegraded: Bool, peerScore: () -> UInt64) -> Change? {
         if let (kind, since) = pending {
             guard now - since > Self.coincidence else { return nil }
             pending = nil
@@ -96,7 +96,7 @@ public struct Probation: Sendable {
             if now - cleanSince >= Self.memory { self = Probation() }
             return nil
         }
-        if isIll {
+        if isDegraded {
             end = now + term
         } else if now >= until {
             (end, isReplacementDue, cleanSince) = (nil, false, now)

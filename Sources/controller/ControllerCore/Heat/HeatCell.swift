@@ -165,8 +165,8 @@ extension [HeatCell] {
         let small = Set(bySize.prefix(Swift.max(2, count / 3)))
         var others = HeatCell(table: .none, range: .all, heat: Heat())
         var kept: [HeatCell] = []
-        for (place, cell) in enumerated() {
-            if small.contains(place) || cell.table == .none {
+        for (index, cell) in enumerated() {
+            if small.contains(index) || cell.table == .none {
                 others.heat += cell.heat
             } else {
                 kept.append(cell)

@@ -68,7 +68,7 @@ struct HeatCells: Hashable, Sendable {
     /// Iterates over the cells without allocating, because a heat map reads half a million.
     struct Cursor {
         private let bytes: Bytes
-        private var place = 0
+        private var index = 0
         private(set) var table = TableID.none
         private(set) var start: Bytes = []
         /// Empty if the cell has no upper bound.
@@ -95,7 +95,7 @@ struct HeatCells: Hashable, Sendable {
         }
 
         fileprivate mutating func read() throws(DatabaseError) -> Bool {
-            guard place < bytes.count else { return false }
+            guard index < bytes.count else { return false }
             let step = try readShort()
             guard step <= UInt32.max - table.rawValue else {
                 throw DatabaseError(.malformed, "corrupt load history: table ID out of range")
@@ -106,14 +106,14 @@ struct HeatCells: Hashable, Sendable {
             follows = step == 0 && hasEnd && shared == start.count && rest.isEmpty
             if !follows {
                 start.removeLast(start.count - shared)
-                for place in rest { start.append(bytes[place]) }
+                for index in rest { start.append(bytes[index]) }
             }
             end.removeAll(keepingCapacity: true)
             hasEnd = try readShort() != 0
             if hasEnd {
                 let (shared, rest) = try readKey(behind: start.count)
-                for place in 0..<shared { end.append(start[place]) }
-                for place in rest { end.append(bytes[place]) }
+                for index in 0..<shared { end.append(start[index]) }
+                for index in rest { end.append(bytes[index]) }
             }
             heat = Heat(
                 reads: try readShort(), writes: try readShort(), bytes: try readShort(),
@@ -123,9 +123,9 @@ struct HeatCells: Hashable, Sendable {
 
         private mutating func readShort() throws(DatabaseError) -> UInt64 {
             var (number, shift): (UInt64, UInt64) = (0, 0)
-            while place < bytes.count, shift < 64 {
-                let byte = bytes[place]
-                place += 1
+            while index < bytes.count, shift < 64 {
+                let byte = bytes[index]
+                index += 1
                 number |= UInt64(byte & 0x7F) &<< shift
                 if byte < 0x80 { return number }
                 shift += 7
@@ -138,7 +138,7 @@ struct HeatCells: Hashable, Sendable {
             behind count: Int
         ) throws(DatabaseError) -> (shared: Int, rest: Range<Int>) {
             let (shared, rest) = (try readShort(), try readShort())
-            guard shared <= count, rest <= bytes.count - place,
+            guard shared <= count, rest <= bytes.count - index,
                 shared + rest <= HeatCell.keyBytesMax
             else {
                 throw DatabaseError(
@@ -146,8 +146,8 @@ struct HeatCells: Hashable, Sendable {
                     "corrupt load history: invalid key length (prefix \(shared), suffix \(rest) "
                         + "bytes)")
             }
-            place += Int(rest)
-            return (Int(shared), place - Int(rest)..<place)
+            index += Int(rest)
+            return (Int(shared), index - Int(rest)..<index)
         }
     }
 }

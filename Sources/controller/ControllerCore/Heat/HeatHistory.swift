@@ -143,11 +143,11 @@ public struct HeatHistory: Sendable {
         // Taken out, so that it is changed and not copied.
         var entries = partEntries.removeValue(forKey: column.kind) ?? []
         defer { partEntries[column.kind] = entries }
-        let place = entries.partitioningPlace { $0.column.start >= column.start }
-        let places = entries[place...].prefix { $0.column.start == column.start }.indices
-        guard entries[places].allSatisfy({ column.isFuller(than: $0.column) }) else { return }
+        let index = entries.partitioningPlace { $0.column.start >= column.start }
+        let indexes = entries[index...].prefix { $0.column.start == column.start }.indices
+        guard entries[indexes].allSatisfy({ column.isFuller(than: $0.column) }) else { return }
         newestChange += 1
-        entries.replaceSubrange(places, with: [(column, newestChange)])
+        entries.replaceSubrange(indexes, with: [(column, newestChange)])
         guard entries.count > Self.minutesMax else { return }
         let (first, last) = (entries[0].column, entries[Self.minutesMax].column)
         let isLast = Self.isFurther(last.start, than: first.start, from: max(column.start, now))
@@ -199,25 +199,25 @@ public struct HeatHistory: Sendable {
 
     /// The first and the last column of that length, when there are too many.
     private func surplus(minutes: UInt32, countMax: Int) -> (first: Int, last: Int)? {
-        let places = entries.indices.filter { entries[$0].column.minutes == minutes }
-        guard places.count > countMax, let first = places.first, let last = places.last else {
+        let indexes = entries.indices.filter { entries[$0].column.minutes == minutes }
+        guard indexes.count > countMax, let first = indexes.first, let last = indexes.last else {
             return nil
         }
         return (first, last)
     }
 
-    private func isFurther(_ place: Int, than other: Int, from time: UInt32) -> Bool {
-        Self.isFurther(entries[place].column.start, than: entries[other].column.start, from: time)
+    private func isFurther(_ index: Int, than other: Int, from time: UInt32) -> Bool {
+        Self.isFurther(entries[index].column.start, than: entries[other].column.start, from: time)
     }
 
     private static func isFurther(_ start: UInt32, than other: UInt32, from time: UInt32) -> Bool {
         max(start, time) - min(start, time) > max(other, time) - min(other, time)
     }
 
-    /// Merges the minute columns of one quarter of an hour, starting at index `place`.
-    private mutating func unite(quarterFrom place: Int) {
-        let start = entries[place].column.start / HeatColumn.quarter * HeatColumn.quarter
-        let minutes = entries[place...].prefix { $0.column.start < start + HeatColumn.quarter }
+    /// Merges the minute columns of one quarter of an hour, starting at index `index`.
+    private mutating func unite(quarterFrom index: Int) {
+        let start = entries[index].column.start / HeatColumn.quarter * HeatColumn.quarter
+        let minutes = entries[index...].prefix { $0.column.start < start + HeatColumn.quarter }
         let column = HeatColumn(
             start: start, minutes: HeatColumn.quarter,
             seconds: minutes.reduce(0) { $0 + $1.column.seconds },

@@ -41,7 +41,7 @@ extension HeatMap {
         let asked = requests.filter { $0.minute >= frame.from && $0.minute < frame.until }
         guard let first = asked.map(\.minute).min() else { return }
         lay(from: first, least: 1, frame)
-        for place in columns.indices { columns[place].seconds = step * 60 }
+        for index in columns.indices { columns[index].seconds = step * 60 }
         var found: [(cell: HeatCell, minutes: [UInt32])] = []
         for (cell, minute) in Self.cells(of: asked, shards) {
             if found.last?.cell != cell { found.append((cell, [])) }
@@ -65,7 +65,7 @@ extension HeatMap {
 
     private func row(_ table: TableID, _ range: KeyRange, _ minutes: [UInt32]) -> Row {
         var amounts = [UInt64](repeating: 0, count: columns.count)
-        for minute in minutes { amounts[place(of: minute)] += 1 }
+        for minute in minutes { amounts[position(of: minute)] += 1 }
         return Row(table: table, range: range, amounts: amounts)
     }
 
@@ -79,15 +79,15 @@ extension HeatMap {
             cells.append((HeatCell(table: one.tableID, range: .all, heat: Heat()), one.minute))
         }
         for shard in shards {
-            var place = sorted.partitioningPlace { one in
+            var index = sorted.partitioningPlace { one in
                 guard one.tableID == shard.table else { return one.tableID > shard.table }
                 return one.key.map { compareBytes($0, shard.range.start) >= 0 } ?? false
             }
-            while place < sorted.count, sorted[place].tableID == shard.table,
-                let key = sorted[place].key, shard.range.contains(key)
+            while index < sorted.count, sorted[index].tableID == shard.table,
+                let key = sorted[index].key, shard.range.contains(key)
             {
-                cells[place].cell.range = shard.range
-                place += 1
+                cells[index].cell.range = shard.range
+                index += 1
             }
         }
         return cells

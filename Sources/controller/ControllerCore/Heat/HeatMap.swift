@@ -69,14 +69,14 @@ public struct HeatMap: Sendable {
         guard let first = known.first?.start else { return }
         lay(from: first, least: known.contains { $0.minutes > 1 } ? HeatColumn.quarter : 1, frame)
         for one in known {
-            let place = place(of: one.start)
-            columns[place].seconds += one.seconds
+            let index = position(of: one.start)
+            columns[index].seconds += one.seconds
         }
         var asked = frame.table.map { history.tables(named: $0).map(\.id) }
         // With many sources, most load is in a combined cell that may be of any table.
         if frame.part != nil { asked?.append(.none) }
         let sheet = HeatSheet(
-            known.map { (place(of: $0.start), $0.cells) }, by: frame.measure, tables: asked)
+            known.map { (position(of: $0.start), $0.cells) }, by: frame.measure, tables: asked)
         fill(from: sheet, frame)
         for row in rows where tables[row.table] == nil {
             if let table = history.table(row.table) { tables.set(table, for: table.id) }
@@ -109,7 +109,7 @@ public struct HeatMap: Sendable {
     }
 
     /// Returns the index of the column that contains this minute.
-    func place(of minute: UInt32) -> Int { Int((minute - columns[0].start) / step) }
+    func position(of minute: UInt32) -> Int { Int((minute - columns[0].start) / step) }
 
     private mutating func fill(from sheet: HeatSheet, _ frame: Frame) {
         let cells = sheet.parts.thinned(by: .time, countMax: frame.rows)
@@ -119,25 +119,25 @@ public struct HeatMap: Sendable {
         // For each place the first row that goes beyond it.
         var rowAt: [Int] = []
         var next = 0
-        for place in 0..<sheet.placeCount {
-            while next < spans.count, spans[next].upperBound <= place { next += 1 }
+        for index in 0..<sheet.placeCount {
+            while next < spans.count, spans[next].upperBound <= index { next += 1 }
             rowAt.append(next)
         }
         let width = columns.count
         var amounts = [UInt64](repeating: 0, count: cells.count * width)
         for piece in sheet.pieces where piece.amount > 0 {
-            let (places, column) = (Int(piece.from)..<Int(piece.to), Int(piece.column))
-            var row = rowAt[places.lowerBound]
-            guard row < spans.count, spans[row].lowerBound < places.upperBound else {
+            let (indexes, column) = (Int(piece.from)..<Int(piece.to), Int(piece.column))
+            var row = rowAt[indexes.lowerBound]
+            guard row < spans.count, spans[row].lowerBound < indexes.upperBound else {
                 // They are the first row.
                 amounts[column] &+= piece.amount
                 continue
             }
             let (part, rest) = piece.shares
             amounts[row * width + column] &+= rest
-            while row < spans.count, spans[row].lowerBound < places.upperBound {
+            while row < spans.count, spans[row].lowerBound < indexes.upperBound {
                 amounts[row * width + column] &+=
-                    part &* UInt64(spans[row].clamped(to: places).count)
+                    part &* UInt64(spans[row].clamped(to: indexes).count)
                 row += 1
             }
         }

@@ -43,31 +43,31 @@ struct HeatMinute: Sendable {
 
         private var shares: [Share] = []
         /// Maps each source to its index in `shares`. For look-up only.
-        private var places: [HeatPart: Int] = [:]
+        private var indexes: [HeatPart: Int] = [:]
         private var cellCount = 0
 
         /// A shard that was split or merged during this minute is counted with its new bounds.
         mutating func add(_ heat: Heat, to shard: Shard?, of part: HeatPart) {
-            let place = places[part] ?? shares.count
-            if place == shares.count {
-                guard part.kind == .nodes || place < clientsMax else { return }
-                places[part] = place
+            let index = indexes[part] ?? shares.count
+            if index == shares.count {
+                guard part.kind == .nodes || index < clientsMax else { return }
+                indexes[part] = index
                 shares.append(Share(part: part))
             }
             guard let shard else {
-                shares[place].rest += heat
+                shares[index].rest += heat
                 return
             }
-            let isKnown = shares[place].cells.update(shard.id) {
+            let isKnown = shares[index].cells.update(shard.id) {
                 $0.range = shard.range
                 $0.heat += heat
             }
             guard !isKnown else { return }
             guard cellCount < shardsMax else {
-                shares[place].rest += heat
+                shares[index].rest += heat
                 return
             }
-            shares[place].cells.set(
+            shares[index].cells.set(
                 HeatCell(table: shard.table, range: shard.range, heat: heat), for: shard.id)
             cellCount += 1
         }
@@ -136,7 +136,7 @@ extension Controller {
 
     /// Counts the recent load that a router reports for its clients.
     mutating func observe(_ clients: [ClientHeat]) {
-        guard isActing else { return }
+        guard isActive else { return }
         for client in clients {
             for told in client.shards {
                 heat.add(told.heat, to: shards[told.shard], of: .client(client.name))
@@ -144,8 +144,8 @@ extension Controller {
         }
     }
 
-    mutating func tellHeat(at clock: UInt64, now: Instant, into effects: inout ControllerEffects) {
-        guard isActing else { return }
+    mutating func sendHeat(at clock: UInt64, now: Instant, into effects: inout ControllerEffects) {
+        guard isActive else { return }
         let tables = tables
         let count = heat.advance(to: clock, now: now) { id in
             tables[id].map { HeatTable(id: id, name: $0.name, partitioning: $0.partitioning) }

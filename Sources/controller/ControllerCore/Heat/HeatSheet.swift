@@ -48,7 +48,7 @@ struct HeatSheet {
         }
         order = marks.order
         ranks = [Int32](repeating: 0, count: order.count)
-        for (place, number) in order.enumerated() { ranks[number] = Int32(place) }
+        for (position, number) in order.enumerated() { ranks[number] = Int32(position) }
         for index in pieces.indices {
             pieces[index].from = ranks[Int(pieces[index].from)]
             pieces[index].to = ranks[Int(pieces[index].to)]
@@ -66,7 +66,7 @@ struct HeatSheet {
             amounts[Int(piece.from) + 1] &-= rest
             amounts[Int(piece.to)] &-= part
         }
-        for place in amounts.indices.dropFirst() { amounts[place] &+= amounts[place - 1] }
+        for index in amounts.indices.dropFirst() { amounts[index] &+= amounts[index - 1] }
         return amounts
     }
 
@@ -88,19 +88,19 @@ struct HeatSheet {
             sums[from] += rest
             sums[from + 1] -= rest
         }
-        for (place, next) in zip(sums.indices, sums.indices.dropFirst()) {
-            let before = sums[place]
+        for (index, next) in zip(sums.indices, sums.indices.dropFirst()) {
+            let before = sums[index]
             sums[next] += before
         }
         return sheet.parts { sums[$0] }
     }
 
     private func parts(_ heat: (Int) -> Heat) -> [HeatCell] {
-        order.indices.dropLast().compactMap { place in
-            let (heat, mark) = (heat(place), marks[order[place]])
+        order.indices.dropLast().compactMap { index in
+            let (heat, mark) = (heat(index), marks[order[index]])
             guard !heat.isNothing, let key = mark.key else { return nil }
             return HeatCell(
-                table: mark.table, range: KeyRange(start: key, end: marks[order[place + 1]].key),
+                table: mark.table, range: KeyRange(start: key, end: marks[order[index + 1]].key),
                 heat: heat)
         }
     }
@@ -149,8 +149,8 @@ private struct HeatMarks {
             var whole = UInt64(table.rawValue)
             if let key {
                 count = Int32(key.count)
-                for place in 0..<min(key.count, 8) {
-                    head |= UInt64(key[place]) &<< UInt64(56 - 8 * place)
+                for index in 0..<min(key.count, 8) {
+                    head |= UInt64(key[index]) &<< UInt64(56 - 8 * index)
                 }
                 whole ^= key.withUnsafeBytes { stableHash($0) }
             } else {
@@ -178,16 +178,16 @@ private struct HeatMarks {
     }
 
     func known(_ table: TableID, _ key: Bytes?) -> Int? {
-        let number = slots[place(of: Slot(table, key), key)].number
+        let number = slots[position(of: Slot(table, key), key)].number
         return number < 0 ? nil : Int(number)
     }
 
     mutating func number(_ table: TableID, _ key: Bytes?) -> Int32 {
         var wanted = Slot(table, key)
-        let place = place(of: wanted, key)
-        guard slots[place].number < 0 else { return slots[place].number }
+        let index = position(of: wanted, key)
+        guard slots[index].number < 0 else { return slots[index].number }
         wanted.number = Int32(marks.count)
-        slots[place] = wanted
+        slots[index] = wanted
         // Copy the key, because the cursor reuses its buffer for the next cell.
         marks.append(Mark(table: table, key: key?.withUnsafeBytes { Bytes($0) }))
         if marks.count * 2 > slots.count { grow() }
@@ -198,23 +198,23 @@ private struct HeatMarks {
         let former = slots
         slots = [Slot](repeating: Slot(), count: former.count * 4)
         for slot in former where slot.number >= 0 {
-            let place = place(of: slot, marks[Int(slot.number)].key)
-            slots[place] = slot
+            let index = position(of: slot, marks[Int(slot.number)].key)
+            slots[index] = slot
         }
     }
 
     /// Returns the index of the slot that holds the mark, or would hold it.
-    private func place(of wanted: Slot, _ key: Bytes?) -> Int {
-        var place = Int(wanted.hash) & (slots.count - 1)
-        while slots[place].number >= 0 {
-            let slot = slots[place]
+    private func position(of wanted: Slot, _ key: Bytes?) -> Int {
+        var index = Int(wanted.hash) & (slots.count - 1)
+        while slots[index].number >= 0 {
+            let slot = slots[index]
             if slot.hash == wanted.hash, slot.head == wanted.head, slot.table == wanted.table,
                 slot.count == wanted.count, slot.count <= 8 || marks[Int(slot.number)].key == key
             {
                 break
             }
-            place = (place + 1) & (slots.count - 1)
+            index = (index + 1) & (slots.count - 1)
         }
-        return place
+        return index
     }
 }

@@ -57,19 +57,19 @@ public struct PartsColumn: Hashable, Sendable {
         // Names may take at most half of the space.
         var headBytes = 0
         var kept: [(head: Bytes, cells: [HeatCell])] = []
-        for place in busiest.prefix(kind.countMax) {
-            let head = parts[place].part.bytes
+        for index in busiest.prefix(kind.countMax) {
+            let head = parts[index].part.bytes
             guard headBytes + head.count + 2 <= Self.bytesMax / 2 else { break }
             headBytes += head.count + 2
-            kept.append((head, parts[place].cells))
+            kept.append((head, parts[index].cells))
         }
         // Space that sources with few cells leave unused goes to the others.
         kept.sort { $0.cells.count < $1.cells.count }
         var room = Self.bytesMax - headBytes
         var writer = ByteWriter()
         var written = 0
-        for (place, one) in kept.enumerated() {
-            let cells = HeatCells(one.cells, bytesMax: room / (kept.count - place))
+        for (index, one) in kept.enumerated() {
+            let cells = HeatCells(one.cells, bytesMax: room / (kept.count - index))
             guard cells.bytes.count <= room else { continue }
             writer.writeRaw(one.head)
             writer.write(UInt16(cells.bytes.count))

@@ -8,7 +8,7 @@ import ShardCore
 protocol ClusterState {
     var settings: ControllerSettings { get }
     var runtime: RuntimeSettings { get }
-    var level: FormatVersion { get }
+    var formatVersion: FormatVersion { get }
     var nodes: Nodes { get }
     var groups: Groups { get }
     var tables: Tables { get }
@@ -151,7 +151,7 @@ extension Controller: ClusterState {
     /// Returns whether the group can change its replicas. A Raft group needs a serving leader for that, and a
     /// group of quorum tables needs a majority of its owners.
     public func serves(_ group: GroupStatus) -> Bool {
-        guard !group.record.isLed else { return group.hasLeader && group.isServing }
+        guard !group.record.isRaftGroup else { return group.hasLeader && group.isServing }
         let placements = group.record.placements
         return placements.indices.count { index in
             group.createdMask & (1 << index) != 0 && isLive(node: placements[index].node)
@@ -160,6 +160,6 @@ extension Controller: ClusterState {
 
     public func lackOfService(_ group: GroupStatus) -> String {
         "group \(group.record.id) has "
-            + (group.record.isLed ? "no serving leader" : "too few live replicas")
+            + (group.record.isRaftGroup ? "no serving leader" : "too few live replicas")
     }
 }

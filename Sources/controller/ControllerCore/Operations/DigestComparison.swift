@@ -16,7 +16,7 @@ extension ClusterState {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
         let records = max(
             shards.reports[shard.id]?.records ?? 0, shards.copies[shard.id]?.records ?? 0)
-        let rateLimit = level >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
+        let rateLimit = formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
         let seconds = max(
             CopyCost.of(bytes: bytes, records: records) / (8 << 20), bytes / (rateLimit ?? .max)
         )
@@ -27,17 +27,17 @@ extension ClusterState {
     /// epoch and above an index of the group's log.
     func compare(_ shard: Shard, in id: GroupID, above: LogIndex) -> DigestComparison {
         guard let group = groups[id] else { return .waits("there is no group \(id)") }
-        let places = group.record.placements
+        let placements = group.record.placements
         let own = (shards.digests[shard.id] ?? []).filter { digest in
             digest.group == id && digest.epoch == shard.epoch && digest.index > above
-                && places.contains { $0.replica == digest.replica }
+                && placements.contains { $0.replica == digest.replica }
         }
         for digest in own {
             guard
                 own.contains(where: { $0.index == digest.index && !$0.hasSameRecords(as: digest) })
             else { continue }
             let listed = own.filter { $0.index == digest.index }.map { digest in
-                let node = places.first { $0.replica == digest.replica }?.node ?? .none
+                let node = placements.first { $0.replica == digest.replica }?.node ?? .none
                 return "replica \(digest.replica) on \(name(node)): \(digest.records) records, "
                     + "digest \(hex(digest.digest))"
             }
@@ -45,20 +45,20 @@ extension ClusterState {
                 "replicas of group \(id) hold different records of shard \(shard.id) at "
                     + "entry \(digest.index): " + listed.joined(separator: "; "))
         }
-        let live = places.enumerated().filter { index, place in
-            nodes[place.node]?.isLive == true && group.reports[index]?.state == .active
+        let live = placements.enumerated().filter { index, placement in
+            nodes[placement.node]?.isLive == true && group.reports[index]?.state == .active
         }.map(\.element)
         guard let newest = own.map(\.index).max() else { return .waits("no digest received yet") }
         let agreeing = own.filter { $0.index == newest }
-        let missing = live.filter { place in
-            !agreeing.contains { $0.replica == place.replica }
+        let missing = live.filter { placement in
+            !agreeing.contains { $0.replica == placement.replica }
         }
         guard missing.isEmpty else {
             let names = missing.map { name($0.node) }.joined(separator: ", ")
             return .waits("no digest received from \(names) yet")
         }
-        guard agreeing.count > places.count / 2, let first = agreeing.first else {
-            return .waits("only \(agreeing.count) of \(places.count) replicas are live")
+        guard agreeing.count > placements.count / 2, let first = agreeing.first else {
+            return .waits("only \(agreeing.count) of \(placements.count) replicas are live")
         }
         return .agree(replicas: agreeing.count, first)
     }

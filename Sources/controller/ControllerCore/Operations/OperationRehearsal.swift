@@ -13,6 +13,6 @@ public enum OperationRehearsal {
         // No real request has this ID.
         let id = RequestID(.max)
         copy.step(.operationRequest(id, request), now: now, into: &effects)
-        for case .operationAnswer(id, .failure(let error)) in effects.list { throw error }
+        for case .operationResponse(id, .failure(let error)) in effects.list { throw error }
     }
 }

@@ -112,7 +112,7 @@ struct OperationUndo<Cluster: ClusterState> {
 }
 
 extension Controller {
-    public func wayBack(of id: OperationID) -> String? {
+    public func rollback(of id: OperationID) -> String? {
         storedOperation(id).flatMap { OperationUndo(record: $0.record, cluster: self).command }
     }
 }

@@ -15,10 +15,10 @@ extension QuorumGroupState {
     /// Returns whether each table of the group has enough live owners for a read, and so for a copy.
     func hasReadQuorum(_ group: GroupStatus) -> Bool {
         owners.of(group.record.id).allSatisfy { status in
-            guard let terms = table(of: status)?.quorum else { return true }
+            guard let policy = table(of: status)?.quorum else { return true }
             let readers = status.placement.readers
             let live = readers.count { group.place(of: $0).map { !isLost($0, of: group) } == true }
-            return live >= terms.among(readers.count).reads
+            return live >= policy.among(readers.count).reads
         }
     }
 
@@ -27,7 +27,7 @@ extension QuorumGroupState {
         guard let node = nodes[placement.node], node.isLive else { return true }
         let report =
             group.placementIndex(replica: placement.replica).flatMap { group.reports[$0] }
-            ?? groups.newcomers[placement.replica]
+            ?? groups.joiningOwners[placement.replica]
         return node.hasReported && report?.state != .active
     }
 }

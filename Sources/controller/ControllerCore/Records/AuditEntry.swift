@@ -38,7 +38,7 @@ public struct AuditEntry: Hashable, Sendable {
     /// The hash of the previous entry, or empty for the first.
     public var previous: Bytes
     /// The hash of everything above.
-    public private(set) var seal: Bytes
+    public private(set) var chainHash: Bytes
 
     /// `hash` must be SHA-256. It is passed in because core modules import no libraries.
     public init(
@@ -52,12 +52,12 @@ public struct AuditEntry: Hashable, Sendable {
         self.address = address
         self.verb = verb
         self.event = event
-        previous = head.seal
-        seal = []
-        seal = hash(sealedBytes)
+        previous = head.chainHash
+        chainHash = []
+        chainHash = hash(sealedBytes)
     }
 
-    /// The bytes from which `seal` is computed.
+    /// The bytes from which `chainHash` is computed.
     public var sealedBytes: Bytes {
         var writer = ByteWriter()
         writer.write(number)
@@ -84,7 +84,7 @@ public struct AuditEntry: Hashable, Sendable {
 
     func encode(into writer: inout ByteWriter) {
         writer.writeRaw(sealedBytes)
-        writer.write(seal)
+        writer.write(chainHash)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -105,7 +105,7 @@ public struct AuditEntry: Hashable, Sendable {
             throw DatabaseError(.malformed, "corrupt audit log: unknown entry type \(other)")
         }
         previous = try reader.readBytes()
-        seal = try reader.readBytes()
+        chainHash = try reader.readBytes()
     }
 }
 
@@ -115,7 +115,7 @@ public struct AuditHead: Hashable, Sendable {
     public var first: UInt64 = 1
     public var next: UInt64 = 1
     /// The hash of the newest entry, or empty if there has never been one.
-    public var seal: Bytes = []
+    public var chainHash: Bytes = []
 
     public init() {}
 
@@ -133,13 +133,13 @@ public struct AuditHead: Hashable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.write(first)
         writer.write(next)
-        writer.write(seal)
+        writer.write(chainHash)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         first = try reader.readUInt64()
         next = try reader.readUInt64()
-        seal = try reader.readBytes()
+        chainHash = try reader.readBytes()
         guard first <= next, first > 0 else {
             throw DatabaseError(
                 .malformed, "corrupt audit log: invalid entry range \(first) to \(next)")
@@ -151,7 +151,7 @@ extension MetadataTransaction {
     /// Appends a hashed entry after `head`.
     mutating func audit(_ entry: AuditEntry, behind head: inout AuditHead) {
         head.next += 1
-        head.seal = entry.seal
+        head.chainHash = entry.chainHash
         put(StoreKey.audit(entry.number)) { entry.encode(into: &$0) }
     }
 }

@@ -33,8 +33,8 @@ public struct AuditTrail: Sendable {
     public func fault(since anchor: AuditAnchor?, hash: (Bytes) -> Bytes) -> String? {
         if let unreadable { return unreadable }
         var next = head.first
-        var seal = entries.first?.previous ?? head.seal
-        if let anchor, anchor.number + 1 == head.first, anchor.seal != seal {
+        var seal = entries.first?.previous ?? head.chainHash
+        if let anchor, anchor.number + 1 == head.first, anchor.chainHash != seal {
             return "entry \(anchor.number) does not match the recorded head hash"
         }
         for entry in entries {
@@ -46,17 +46,17 @@ public struct AuditTrail: Sendable {
                 return
                     "the hash chain is broken between entry \(next - 1) and entry \(entry.number)"
             }
-            guard hash(entry.sealedBytes) == entry.seal else {
+            guard hash(entry.sealedBytes) == entry.chainHash else {
                 return "entry \(entry.number) was changed"
             }
-            if let anchor, anchor.number == entry.number, anchor.seal != entry.seal {
+            if let anchor, anchor.number == entry.number, anchor.chainHash != entry.chainHash {
                 return "entry \(entry.number) does not match the recorded head hash"
             }
-            seal = entry.seal
+            seal = entry.chainHash
             next += 1
         }
         guard next == head.next else { return "entry \(next) is missing" }
-        guard seal == head.seal else {
+        guard seal == head.chainHash else {
             return "the newest entry does not match the stored head hash"
         }
         if let anchor, anchor.number >= next {
@@ -69,13 +69,13 @@ public struct AuditTrail: Sendable {
 /// An entry's hash that an operator recorded, as `kvctl audit verify` prints it: `NUMBER:SEAL`.
 public struct AuditAnchor: Hashable, Sendable {
     public let number: UInt64
-    public let seal: Bytes
+    public let chainHash: Bytes
 
     /// Anchors the newest entry. Fails if the log is empty.
     public init?(_ head: AuditHead) {
         guard head.next > 1 else { return nil }
         number = head.next - 1
-        seal = head.seal
+        chainHash = head.chainHash
     }
 
     public init(_ text: String) throws(DatabaseError) {
@@ -91,13 +91,13 @@ public struct AuditAnchor: Hashable, Sendable {
                     + "hash), as printed by kvctl audit verify")
         }
         self.number = number
-        self.seal = seal
+        self.chainHash = seal
     }
 
     /// The text of the newest entry; nil while there is none.
     public static func text(_ head: AuditHead) -> String? {
         AuditAnchor(head).map { anchor in
-            "\(anchor.number):" + anchor.seal.map { hex(UInt64($0), count: 2) }.joined()
+            "\(anchor.number):" + anchor.chainHash.map { hex(UInt64($0), count: 2) }.joined()
         }
     }
 

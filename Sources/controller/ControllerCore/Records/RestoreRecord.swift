@@ -12,7 +12,7 @@ public struct RestoreRequest: Hashable, Sendable {
     /// The routed keys at which the second and later shards of a RANGE table begin.
     public var cuts: [Bytes]
     /// Each shard's recovery point, in shard order. Empty if all use that of `records`.
-    public var moments: [Sequencer]
+    public var recoveryPoints: [Sequencer]
     /// The estimated size of the records in the backup.
     public var bytes: UInt64
     /// Part of a site restore: the table keeps its ID if that is free.
@@ -41,13 +41,13 @@ public struct RestoreRequest: Hashable, Sendable {
 
     public init(
         records: ArchivedRecords, source: Table, name: String, cuts: [Bytes] = [],
-        moments: [Sequencer] = [], bytes: UInt64 = 0, keepsID: Bool = false
+        recoveryPoints: [Sequencer] = [], bytes: UInt64 = 0, keepsID: Bool = false
     ) {
         self.records = records
         self.source = source
         self.name = name
         self.cuts = cuts
-        self.moments = moments
+        self.recoveryPoints = recoveryPoints
         self.bytes = bytes
         self.keepsID = keepsID
     }

@@ -59,7 +59,7 @@ extension Controller {
         let inherited = histories[work.shard]?.home ?? .none
         // The transaction that ends a split may be the one that makes the upper shard.
         if work.cut != nil, isDone || shards[work.upper] != nil {
-            let isAutomatic = record.isAutomatic && level >= .shardHistory
+            let isAutomatic = record.isAutomatic && formatVersion >= .shardHistory
             note(work.shard, in: &transaction) { $0.cutAt = at }
             note(work.upper, madeNow: work.moving == .none ? work.upper : .none, in: &transaction) {
                 history in
@@ -72,7 +72,7 @@ extension Controller {
         if work.moving != .none, shards[work.moving] != nil || isDone,
             !(isJoined && work.moving == work.neighbour)
         {
-            let hasMoved = isDone && !work.isTurned && level >= .shardHistory
+            let hasMoved = isDone && !work.isReversed && formatVersion >= .shardHistory
             note(work.moving, in: &transaction) { history in
                 history.movedAt = at
                 guard hasMoved else { return }

@@ -59,7 +59,7 @@ public struct ShardWork: Hashable, Sendable {
     /// is chosen or formed only when it is applied.
     public var target: GroupID
     /// Whether the move is being rolled back, so that `source` and `target` are swapped.
-    public var isTurned: Bool
+    public var isReversed: Bool
     /// The estimated bytes to copy, replaced by the actual amount after the copy. 0 if unknown.
     public var bytes: UInt64
     /// The epochs of `shard` and of `neighbour` when the work was planned.
@@ -86,7 +86,7 @@ public struct ShardWork: Hashable, Sendable {
         self.moving = moving
         self.source = source
         self.target = target
-        isTurned = false
+        isReversed = false
         self.bytes = bytes
         self.epoch = epoch
         self.neighbourEpoch = neighbourEpoch
@@ -99,7 +99,7 @@ public struct ShardWork: Hashable, Sendable {
     /// Returns the same work in the opposite direction.
     func exchangingGroups(isReversal: Bool) -> ShardWork {
         var exchanged = self
-        (exchanged.source, exchanged.target, exchanged.isTurned) = (target, source, isReversal)
+        (exchanged.source, exchanged.target, exchanged.isReversed) = (target, source, isReversal)
         return exchanged
     }
 
@@ -112,7 +112,7 @@ public struct ShardWork: Hashable, Sendable {
         writer.write(moving)
         writer.write(source)
         writer.write(target)
-        writer.write(isTurned)
+        writer.write(isReversed)
         writer.write(bytes)
         writer.write(epoch)
         writer.write(neighbourEpoch)
@@ -127,7 +127,7 @@ public struct ShardWork: Hashable, Sendable {
         moving = try reader.read()
         source = try reader.read()
         target = try reader.read()
-        isTurned = try reader.readBool()
+        isReversed = try reader.readBool()
         bytes = try reader.readUInt64()
         epoch = try reader.read()
         neighbourEpoch = try reader.read()

@@ -50,7 +50,7 @@ import ShardCore
 enum StoreKey {
     static let cluster = Bytes("controller/cluster".utf8)
     static let term = Bytes("controller/term".utf8)
-    static let acting = Bytes("controller/acting".utf8)
+    static let activeController = Bytes("controller/acting".utf8)
     static let ids = Bytes("controller/ids".utf8)
     static let restored = Bytes("controller/restored".utf8)
     static let home = Bytes("controller/home".utf8)
@@ -58,7 +58,7 @@ enum StoreKey {
 
     static let auditHead = Bytes("controller/audit".utf8)
     static let nextOperation = Bytes("controller/operations".utf8)
-    static let level = FormatVersionMarker.key
+    static let formatVersion = FormatVersionMarker.key
 
     static let nodePrefix = Bytes("node/".utf8)
     static let groupPrefix = Bytes("group/".utf8)
@@ -177,15 +177,15 @@ struct GroupRecord: Hashable, Sendable {
     var others: [Placement] = []
 
     /// All replicas.
-    var places: [Placement] { others.isEmpty ? group.placements : group.placements + others }
+    var members: [Placement] { others.isEmpty ? group.placements : group.placements + others }
 
     var isComplete: Bool {
         createdMask == UInt8((1 << (group.placements.count + others.count)) - 1)
     }
 
     /// The replicas that keep hints for unavailable owners, while no owner is being replaced.
-    var substitutes: [ReplicaID] {
-        zip(places.indices, places).dropFirst(group.placements.count)
+    var hintReplicas: [ReplicaID] {
+        zip(members.indices, members).dropFirst(group.placements.count)
             .filter { createdMask & (1 << $0.0) != 0 }.map(\.1.replica)
     }
 
@@ -195,8 +195,8 @@ struct GroupRecord: Hashable, Sendable {
         group.placements = placements
         self.others = others
         createdMask = 0
-        for (index, place) in places.enumerated() {
-            let former = before.places.firstIndex { $0.replica == place.replica }
+        for (index, placement) in members.enumerated() {
+            let former = before.members.firstIndex { $0.replica == placement.replica }
             if former.map({ before.createdMask & (1 << $0) != 0 }) ?? true {
                 createdMask |= 1 << index
             }
@@ -206,7 +206,7 @@ struct GroupRecord: Hashable, Sendable {
     /// The group as the map shows it, with every replica that may own one of its shards.
     var shown: Group {
         var shown = group
-        if !others.isEmpty { shown.placements = places.sorted { $0.replica < $1.replica } }
+        if !others.isEmpty { shown.placements = members.sorted { $0.replica < $1.replica } }
         return shown
     }
 
@@ -214,8 +214,8 @@ struct GroupRecord: Hashable, Sendable {
         group.encode(into: &writer)
         writer.write(createdMask)
         writer.write(wanted)
-        guard !group.isLed else { return }
-        writer.write(list: others) { writer, place in place.encode(into: &writer) }
+        guard !group.isRaftGroup else { return }
+        writer.write(list: others) { writer, placement in placement.encode(into: &writer) }
     }
 
     /// - Parameter wanted: defaults to the number of placements.
@@ -235,13 +235,13 @@ struct GroupRecord: Hashable, Sendable {
         createdMask = try reader.readUInt8()
         // Groups of earlier versions are whole.
         wanted = reader.isAtEnd ? UInt8(group.placements.count) : try reader.readUInt8()
-        guard !group.isLed else { return }
+        guard !group.isRaftGroup else { return }
         others = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
             try Placement(from: &reader)
         }
-        guard places.count <= 8 else {
+        guard members.count <= 8 else {
             throw DatabaseError(
-                .malformed, "corrupt group record: too many replicas (\(places.count))")
+                .malformed, "corrupt group record: too many replicas (\(members.count))")
         }
     }
 }
@@ -272,7 +272,7 @@ struct DurableState {
     var cluster: UInt64 = 0
     var term: Term = .none
     var termRevision: Revision = .none
-    var acting: (holder: String, revision: Revision)?
+    var activeController: (holder: String, revision: Revision)?
     var ids = IDAllocators()
     /// Lost metadata may have issued node ids below this one. `.none` without a restore.
     var issuedBelow = NodeID.none
@@ -304,7 +304,7 @@ struct DurableState {
     var clockMark: ClockCheckpoint?
     var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
-    var rise = FormatUpgrade()
+    var formatUpgrade = FormatUpgrade()
     var security = Security()
     var apiTokens: [APIToken] = []
     var idempotencyRecords: [IdempotencyRecord] = []
@@ -314,7 +314,7 @@ struct DurableState {
     /// Throws `.newer` if a later release wrote the records, and `.storageFailed`, naming the
     /// record, if one cannot be read.
     init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {
-        let level = snapshot.records.first { $0.key == StoreKey.level }
+        let level = snapshot.records.first { $0.key == StoreKey.formatVersion }
         if let mark = level.flatMap({ try? FormatVersionMarker($0.value) }) {
             _ = try mark.known(in: "the metadata")
         }
@@ -344,8 +344,8 @@ struct DurableState {
                 _ = try reader.readString()
                 return term
             }
-        } else if key == StoreKey.acting {
-            acting = (String(decoding: value, as: UTF8.self), record.modRevision)
+        } else if key == StoreKey.activeController {
+            activeController = (String(decoding: value, as: UTF8.self), record.modRevision)
         } else if key == StoreKey.ids {
             ids = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                 try IDAllocators(from: &reader)
@@ -395,7 +395,7 @@ struct DurableState {
             auditHead = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                 try AuditHead(from: &reader)
             }
-        } else if try rise.take(key, value) {
+        } else if try formatUpgrade.take(key, value) {
             // Before the settings, among which some of its records are.
         } else if try security.take(key, value) {
             // It keeps them by itself.

@@ -39,7 +39,7 @@ extension MetadataRecovery {
             transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
         }
         transaction.changes += FormatUpgrade().changes(
-            to: FormatUpgrade(level: level), version: request.version)
+            to: FormatUpgrade(formatVersion: formatVersion), version: request.version)
         if let security {
             transaction.put(StoreKey.security) { security.encode(into: &$0) }
         }
@@ -75,18 +75,20 @@ extension MetadataRecovery {
     /// Nodes do not know the data backup's retention. With the default, the first controller would
     /// immediately delete older backups.
     mutating func keepDataBackup() {
-        guard level >= .dataBackup else { return }
+        guard formatVersion >= .dataBackup else { return }
         let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
         settings.append((name, longest))
-        note(
+        observe(
             "changed",
             "\(name) is \(longest), so that nothing is deleted from a data backup. Set it again: "
                 + "kvctl config set \(name) TIME")
     }
 
     /// The older state may predate a format upgrade.
-    private var level: FormatVersion {
-        holdings.compactMap { FormatVersion(rawValue: $0.level) }.reduce(base.rise.level) {
+    private var formatVersion: FormatVersion {
+        inventories.compactMap { FormatVersion(rawValue: $0.formatVersion) }.reduce(
+            base.formatUpgrade.formatVersion
+        ) {
             max($0, $1)
         }
     }
@@ -110,8 +112,8 @@ extension MetadataRecovery {
 
     private func nextTerm() -> Term {
         let seen =
-            holdings.map(\.controllerTerm.rawValue)
-            + holdings.map {
+            inventories.map(\.controllerTerm.rawValue)
+            + inventories.map {
                 $0.mapRevision.rawValue >> 32
             }
         return Term(max(base.term.rawValue, seen.max() ?? 0) + Self.termJump)
@@ -131,15 +133,15 @@ extension MetadataRecovery {
         var next = ids
         next.node = jump(Self.idJump, from: max(next.node, (nodes.last?.id.rawValue ?? 0) + 1))
         // The ids of what is left out must not be reused either.
-        let held = holdings.flatMap(\.replicas)
+        let held = inventories.flatMap(\.replicas)
         let lastGroup = (known.elements.map(\.id) + held.map(\.group)).max()
         let lastTable = (tables.elements.map(\.id) + held.flatMap(\.shards).map(\.shard.table))
             .max()
         next.group = jump(Self.idJump, from: max(next.group, (lastGroup?.rawValue ?? 0) + 1))
         next.table = jump(Self.idJump, from: max(next.table, (lastTable?.rawValue ?? 0) + 1))
         var replica: UInt32 = 0
-        for holding in held {
-            let members = holding.voters.map(\.replica) + holding.learners + [holding.replica]
+        for inventory in held {
+            let members = inventory.voters.map(\.replica) + inventory.learners + [inventory.replica]
             replica = max(replica, members.max()?.rawValue ?? 0)
         }
         for group in groups.elements {
@@ -153,7 +155,7 @@ extension MetadataRecovery {
     func nextShard() -> UInt32 {
         let known =
             [olderShards.last?.id]
-            + holdings.flatMap(\.replicas).map { $0.shards.last?.shard.id }
+            + inventories.flatMap(\.replicas).map { $0.shards.last?.shard.id }
         let last = known.compactMap { $0?.rawValue }.max() ?? 0
         return jump(Self.shardJump, from: max(ids.shard, last + 1))
     }
@@ -172,7 +174,7 @@ extension MetadataRecovery {
 
     /// Describes the recovery's sources and result.
     var summary: String {
-        "restored from \(origin) and from the reports of \(plural(holdings.count, "node")): \(plural(findings.count, "finding"))"
+        "restored from \(origin) and from the reports of \(plural(inventories.count, "node")): \(plural(findings.count, "finding"))"
     }
 
     /// Appends the restore itself to the audit log of the older state.

@@ -9,12 +9,12 @@ extension RecoveredMetadata {
     /// itself, so no operator could connect to change the setting.
     public mutating func takePlainText() {
         guard var state = security, state.mode == .require,
-            let place = records.firstIndex(where: { $0.key == StoreKey.security })
+            let index = records.firstIndex(where: { $0.key == StoreKey.security })
         else { return }
         state.mode = .accept
         var writer = ByteWriter()
         state.encode(into: &writer)
-        records[place].value = writer.take()
+        records[index].value = writer.take()
         security = state
     }
 }
@@ -27,7 +27,7 @@ extension MetadataRecovery {
     /// Passwords come from the older state, because nodes do not know them.
     mutating func findSecurity() {
         if !base.apiTokens.isEmpty {
-            note(
+            observe(
                 "changed",
                 "API tokens are not restored, because they may have been revoked since; create them again "
                     + "(kvctl api-token create): "
@@ -43,7 +43,7 @@ extension MetadataRecovery {
             }
             let withoutPassword = found.users.filter(\.passwords.isEmpty).map(\.name)
             let operators = found.users.filter { $0.role != nil && $0.isEnabled }.map(\.name)
-            note(
+            observe(
                 "changed",
                 "users and revocations were recovered from the nodes, passwords from the saved "
                     + "metadata"
@@ -70,11 +70,11 @@ extension MetadataRecovery {
     private func toldSecurity() -> SecurityState? {
         // For look-up only.
         var counts: [Bytes: Int] = [:]
-        for holding in holdings { counts[holding.security, default: 0] += 1 }
+        for inventory in inventories { counts[inventory.security, default: 0] += 1 }
         var best: (count: Int, state: SecurityState)?
-        for holding in holdings {
-            guard let count = counts.removeValue(forKey: holding.security),
-                let state = try? Security.state(in: holding.security), state.number < .max / 2,
+        for inventory in inventories {
+            guard let count = counts.removeValue(forKey: inventory.security),
+                let state = try? Security.state(in: inventory.security), state.number < .max / 2,
                 (count, state.number) > (best?.count ?? 0, best?.state.number ?? 0)
             else { continue }
             best = (count, state)

@@ -16,17 +16,19 @@ extension MetadataRecovery {
             tables.set(table, for: table.id)
         }
         var owned = SortedRecords<TableID, [Claim]>()
-        for claim in claims { owned.add(claim, to: claim.holding.shard.table) }
+        for claim in claims { owned.add(claim, to: claim.inventory.shard.table) }
         var stored = SortedRecords<TableID, [Shard]>()
         for shard in base.shards { stored.add(shard, to: shard.table) }
         for own in owned.elements {
-            guard let first = own.first, tables[first.holding.shard.table] == nil else { continue }
+            guard let first = own.first, tables[first.inventory.shard.table] == nil else {
+                continue
+            }
             nameTable(first)
         }
         for table in tables.elements {
             let isRestoring =
                 table.state == .restoring
-                || owned[table.id]?.contains { $0.holding.isRestoring } == true
+                || owned[table.id]?.contains { $0.inventory.isRestoring } == true
             if isRestoring { giveUpRestore(of: table) }
         }
         for table in tables.elements {
@@ -40,7 +42,7 @@ extension MetadataRecovery {
                 })
             else { continue }
             let name = "\(table.name).\(table.id)"
-            note(
+            observe(
                 "changed",
                 "table \(table.id) was renamed to \(name): a newer table is called \(table.name)")
             tables.update(table.id) { $0.name = name }
@@ -53,7 +55,7 @@ extension MetadataRecovery {
 
     /// Abandons an unfinished table restore, so that a partial table cannot pass for a whole one.
     private mutating func giveUpRestore(of table: Table) {
-        note(
+        observe(
             "changed",
             "table \(table.name) was being restored from a data backup, and is dropped: restore "
                 + "it again")
@@ -62,14 +64,14 @@ extension MetadataRecovery {
 
     /// Names a table that has records, but that neither the older state nor the newest map knows.
     private mutating func nameTable(_ claim: Claim) {
-        let id = claim.holding.shard.table
-        for holding in holdings.sorted(by: { $0.mapRevision > $1.mapRevision }) {
-            if let table = holding.tables.first(where: { $0.id == id }) {
+        let id = claim.inventory.shard.table
+        for inventory in inventories.sorted(by: { $0.mapRevision > $1.mapRevision }) {
+            if let table = inventory.tables.first(where: { $0.id == id }) {
                 return tables.set(table, for: id)
             }
         }
         let name = "recovered-\(id)"
-        note(
+        observe(
             "incomplete",
             "table \(id) has shards but no known name, so it was named \(name); it may have been "
                 + "dropped while some of its nodes were offline: inspect it, and drop it if so"
@@ -77,7 +79,7 @@ extension MetadataRecovery {
         let group = groups[claim.group]
         tables.set(
             Table(
-                id: id, name: name, partitioning: claim.holding.partitioning,
+                id: id, name: name, partitioning: claim.inventory.partitioning,
                 engine: group?.group.engine ?? .lsm, replicas: group?.wanted ?? 3,
                 state: .active), for: id)
     }
@@ -92,7 +94,7 @@ extension MetadataRecovery {
         if own.isEmpty {
             let unsure = stored.filter { known[$0.group]?.isConfirmed != true }
             guard table.state == .active, !unsure.isEmpty else {
-                note(
+                observe(
                     "changed",
                     "table \(table.name): no group holds any of its shards, so it "
                         + (table.state == .creating ? "was never created" : "was dropped"))
@@ -116,7 +118,7 @@ extension MetadataRecovery {
             tables.update(table.id) { $0.state = .active }
         }
         if isGone(table.id) {
-            note(
+            observe(
                 "changed",
                 "table \(table.name) is kept although the newest shard map omits it; it may have "
                     + "been dropped while some of its nodes were offline: if so, drop it again")
@@ -136,7 +138,7 @@ extension MetadataRecovery {
             var shard = claim.shard
             shard.state = state
             if let stored = olderShards[shard.id], stored.group != shard.group {
-                note(
+                observe(
                     "changed",
                     "shard \(shard.id) is in group \(shard.group) with epoch \(shard.epoch), not in "
                         + "group \(stored.group)")
@@ -149,7 +151,7 @@ extension MetadataRecovery {
     private mutating func fill(_ hole: KeyRange, _ table: Table, _ stored: [Shard]) {
         let start = KeyText.bound(hole.start, of: table.partitioning)
         let end = hole.end.map { KeyText.bound($0, of: table.partitioning) }
-        note(
+        observe(
             "incomplete",
             "no group holds the keys from '\(start)' to \(end.map { "'\($0)'" } ?? "the end") of table "
                 + "\(table.name)"
@@ -188,10 +190,10 @@ extension MetadataRecovery {
     private mutating func chooseClaims() -> [Claim] {
         var claims = SortedRecords<ShardID, [Claim]>()
         for group in known.elements {
-            for holding in group.authority?.shards ?? [] {
+            for inventory in group.authority?.shards ?? [] {
                 let claim = Claim(
-                    group: group.id, isConfirmed: group.isConfirmed, holding: holding)
-                claims.add(claim, to: holding.shard.id)
+                    group: group.id, isConfirmed: group.isConfirmed, inventory: inventory)
+                claims.add(claim, to: inventory.shard.id)
             }
         }
         // If the group's own report is missing or may be old, the older state's claim counts too.
@@ -199,7 +201,7 @@ extension MetadataRecovery {
             guard let table = olderTables[shard.table], table.state == .active else { continue }
             let claim = Claim(
                 group: shard.group, isConfirmed: false,
-                holding: ShardHolding(
+                inventory: ShardInventory(
                     shard: shard, partitioning: table.partitioning, standing: .owned))
             claims.add(claim, to: shard.id)
         }
@@ -208,22 +210,22 @@ extension MetadataRecovery {
 
     private mutating func choose(_ claims: [Claim]) -> Claim? {
         guard let first = claims.first else { return nil }
-        let id = first.holding.shard.id
-        let serving = claims.filter(\.holding.isServing)
+        let id = first.inventory.shard.id
+        let serving = claims.filter(\.inventory.isServing)
         let sure = serving.filter(\.isConfirmed)
-        if sure.count > 1, !isGone(first.holding.shard.table) {
-            note(
+        if sure.count > 1, !isGone(first.inventory.shard.table) {
+            observe(
                 "refused",
                 "shard \(id) is served by the groups "
-                    + sure.map { "\($0.group) (epoch \($0.holding.shard.epoch))" }
+                    + sure.map { "\($0.group) (epoch \($0.inventory.shard.epoch))" }
                     .joined(separator: " and ") + " at once")
         }
         let best = serving.max { Self.isWorse($0, $1) }
         guard let owner = best else { return claims.max { Self.isWorse($0, $1) } }
         // Distrust an unconfirmed claim that is older than what another group has given up.
-        let newest = claims.max { $0.holding.shard.epoch < $1.holding.shard.epoch }
+        let newest = claims.max { $0.inventory.shard.epoch < $1.inventory.shard.epoch }
         if let newest, !owner.isConfirmed, newest.isConfirmed,
-            newest.holding.shard.epoch > owner.holding.shard.epoch
+            newest.inventory.shard.epoch > owner.inventory.shard.epoch
         {
             return newest
         }
@@ -231,17 +233,17 @@ extension MetadataRecovery {
     }
 
     private static func isWorse(_ left: Claim, _ right: Claim) -> Bool {
-        (left.isConfirmed ? 1 : 0, left.holding.shard.epoch)
-            < (right.isConfirmed ? 1 : 0, right.holding.shard.epoch)
+        (left.isConfirmed ? 1 : 0, left.inventory.shard.epoch)
+            < (right.isConfirmed ? 1 : 0, right.inventory.shard.epoch)
     }
 
     /// Returns claims that do not overlap, in key order.
     private mutating func withoutOverlaps(_ claims: [Claim], of table: Table) -> [Claim] {
         var kept: [Claim] = []
-        let serving = claims.filter(\.holding.isServing)
+        let serving = claims.filter(\.inventory.isServing)
         // Only the former copy remains of a shard that moved away and was then merged.
         let current = claims.filter { claim in
-            claim.holding.isServing
+            claim.inventory.isServing
                 || !serving.contains {
                     $0.shard.range.overlaps(claim.shard.range)
                         && $0.shard.epoch > claim.shard.epoch.next()
@@ -259,10 +261,10 @@ extension MetadataRecovery {
                 "shard \(last.shard.id) of group \(last.group) and shard \(claim.shard.id) of group "
                 + "\(claim.group) hold the same keys of table \(table.name)"
             if last.isConfirmed, claim.isConfirmed, !isGone(table.id) {
-                note("refused", text)
+                observe("refused", text)
             } else {
                 let loser = Self.isWorse(last, claim) ? last : claim
-                note("changed", text + "; shard \(loser.shard.id) is stale and was skipped")
+                observe("changed", text + "; shard \(loser.shard.id) is stale and was skipped")
                 if Self.isWorse(last, claim) { kept[kept.count - 1] = claim }
             }
         }
@@ -272,7 +274,7 @@ extension MetadataRecovery {
     // MARK: Operations
 
     /// Records the restore itself as the latest operation.
-    mutating func noteRestore() {
+    mutating func recordRestore() {
         var record = OperationRecord(
             id: IDAllocators.take(&nextOperation), kind: .restore, step: .done,
             reason: "all controllers were lost", group: .none, old: .nowhere, new: .nowhere)
@@ -313,14 +315,14 @@ extension MetadataRecovery {
         nextOperation += Self.idJump
         var held = SortedRecords<ShardID, [Claim]>()
         for group in known.elements {
-            for holding in group.authority?.shards ?? [] where holding.standing != .owned {
+            for inventory in group.authority?.shards ?? [] where inventory.standing != .owned {
                 let claim = Claim(
-                    group: group.id, isConfirmed: group.isConfirmed, holding: holding)
-                held.add(claim, to: holding.shard.id)
+                    group: group.id, isConfirmed: group.isConfirmed, inventory: inventory)
+                held.add(claim, to: inventory.shard.id)
             }
         }
         for claims in held.elements {
-            guard let first = claims.first?.holding.shard, let table = tables[first.table],
+            guard let first = claims.first?.inventory.shard, let table = tables[first.table],
                 table.state == .active
             else { continue }
             if let shard = shards[first.id] {
@@ -333,34 +335,34 @@ extension MetadataRecovery {
 
     private mutating func goOn(_ shard: Shard, _ claims: [Claim]) {
         if let own = claims.first(where: { $0.group == shard.group }) {
-            switch own.holding.standing {
+            switch own.inventory.standing {
             case .owned: break
             case .importing(let source):
                 let origin = claims.first { $0.group == source }
                 guard origin != nil || known[source]?.isConfirmed == false else {
-                    return note(
+                    return observe(
                         "incomplete",
                         "group \(shard.group) copies shard \(shard.id) from group \(source), which does "
                             + "not hold it")
                 }
-                return add(shard, .copying, from: source, to: shard.group, isTurned: false)
+                return add(shard, .copying, from: source, to: shard.group, isReversed: false)
             case .fenced(let target, let isWhole):
                 guard groups[target] != nil else {
-                    return note(
+                    return observe(
                         "incomplete",
                         "shard \(shard.id) is moving from group \(shard.group) to unknown group "
                             + "\(target) and is unavailable")
                 }
                 return add(
-                    shard, .switching, from: shard.group, to: target, isTurned: !isWhole)
+                    shard, .switching, from: shard.group, to: target, isReversed: !isWhole)
             }
         }
         for claim in claims where claim.group != shard.group {
             guard !leave(claim) else { continue }
-            note(
+            observe(
                 "changed",
                 "group \(claim.group) keeps records of shard \(shard.id) with epoch "
-                    + "\(claim.holding.shard.epoch), which group \(shard.group) has with epoch "
+                    + "\(claim.inventory.shard.epoch), which group \(shard.group) has with epoch "
                     + "\(shard.epoch); they are not served")
         }
     }
@@ -369,20 +371,22 @@ extension MetadataRecovery {
     /// owners of its keys are unknown.
     @discardableResult
     private mutating func leave(_ claim: Claim) -> Bool {
-        let held = claim.holding.shard
+        let held = claim.inventory.shard
         let owners = shards.elements.filter {
             $0.table == held.table && $0.range.overlaps(held.range)
         }
-        guard case .fenced = claim.holding.standing, !owners.isEmpty,
+        guard case .fenced = claim.inventory.standing, !owners.isEmpty,
             owners.allSatisfy({ $0.epoch > held.epoch.next() && $0.group != claim.group })
         else { return false }
-        let mayBeHandover = holdings.contains { $0.level >= FormatVersion.handovers.rawValue }
+        let mayBeHandover = inventories.contains {
+            $0.formatVersion >= FormatVersion.handovers.rawValue
+        }
         former.append(
             FormerShard(
                 operation: IDAllocators.take(&nextOperation), shard: held.id, table: held.table,
                 range: held.range, group: claim.group, epoch: held.epoch.next().next(),
                 since: max(1, clock), bytes: 0, departure: mayBeHandover ? .unknown : .copied))
-        note(
+        observe(
             "changed",
             "group \(claim.group) has a former copy of shard \(held.id), epoch \(held.epoch): it "
                 + "is deleted once the current owners' copies are verified")
@@ -391,23 +395,23 @@ extension MetadataRecovery {
 
     private mutating func add(
         _ shard: Shard, _ step: OperationRecord.Step, from source: GroupID, to target: GroupID,
-        isTurned: Bool
+        isReversed: Bool
     ) {
         var work = ShardWork(
             table: shard.table, shard: shard.id, moving: shard.id, source: source, target: target,
             epoch: shard.epoch)
-        work.isTurned = isTurned
+        work.isReversed = isReversed
         var record = OperationRecord(
             id: IDAllocators.take(&nextOperation), kind: .move, step: step, origin: "restore",
             reason: "was in progress before the metadata restore", group: source, old: .nowhere,
             new: .nowhere,
             work: work)
         // A reversal must not be cancelled again: neither group has all the records, so it cannot be declined.
-        record.isCancelled = isTurned
+        record.isCancelled = isReversed
         record.startedAt = clock
         record.changedAt = clock
         operations.append(record)
-        note(
+        observe(
             "changed",
             "shard \(shard.id) is moving from group \(source) to group \(target): the move "
                 + "continues as operation \(record.id)")

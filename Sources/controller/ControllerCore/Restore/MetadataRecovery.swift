@@ -38,7 +38,7 @@ public struct RecoveredMetadata: Sendable {
     /// Nil if security was never enabled.
     public var security: SecurityState?
 
-    public mutating func note(_ kind: String, _ texts: [String]) {
+    public mutating func record(_ kind: String, _ texts: [String]) {
         findings += texts.map { Finding(kind: kind, text: $0) }
     }
 }
@@ -78,7 +78,7 @@ public struct MetadataRecovery {
     struct KnownGroup {
         var id: GroupID
         /// The replica whose state counts: the leader, or else the one that has applied the most.
-        var authority: ReplicaHolding?
+        var authority: ReplicaInventory?
         /// Whether a serving leader reported the state. A replica that has just started knows its
         /// log, but not how much of it is committed.
         var isConfirmed = false
@@ -89,9 +89,9 @@ public struct MetadataRecovery {
     struct Claim {
         var group: GroupID
         var isConfirmed: Bool
-        var holding: ShardHolding
+        var inventory: ShardInventory
         var shard: Shard {
-            var shard = holding.shard
+            var shard = inventory.shard
             shard.group = group
             return shard
         }
@@ -100,7 +100,7 @@ public struct MetadataRecovery {
     let base: DurableState
     let olderShards: SortedRecords<ShardID, Shard>
     let olderTables: SortedRecords<TableID, Table>
-    let holdings: [NodeHoldings]
+    let inventories: [NodeInventory]
     /// Wall clock in milliseconds since 1970.
     let clock: UInt64
     let origin: String
@@ -109,7 +109,7 @@ public struct MetadataRecovery {
     let auditHead: AuditHead
     var findings: [RecoveredMetadata.Finding] = []
     /// The inventory of the node that kept the newest map.
-    var book: NodeHoldings?
+    var book: NodeInventory?
     /// Whether that map is at least as new as the older state.
     var isBookNewer = false
 
@@ -135,15 +135,15 @@ public struct MetadataRecovery {
     var nextOperation: UInt32
 
     /// `older` is the records of a backup, or empty, and `revision` is above all of them.
-    /// `holdings` has one inventory per node. `origin` says where the older state came from.
+    /// `inventories` has one inventory per node. `origin` says where the older state came from.
     ///
     /// Throws if the older state is unreadable, or if the cluster cannot be identified.
     public static func recover(
-        older: [MetadataRecord], revision: Revision, holdings: [NodeHoldings], clock: UInt64,
+        older: [MetadataRecord], revision: Revision, inventories: [NodeInventory], clock: UInt64,
         origin: String, request: Request
     ) throws(DatabaseError) -> RecoveredMetadata {
         var recovery = try MetadataRecovery(
-            older: older, holdings: holdings, clock: clock, origin: origin, request: request)
+            older: older, inventories: inventories, clock: clock, origin: origin, request: request)
         let cluster = try recovery.findCluster()
         recovery.findGroups()
         recovery.findNodes()
@@ -152,12 +152,12 @@ public struct MetadataRecovery {
         recovery.settleOperations()
         recovery.retireLeftovers()
         if older.isEmpty { recovery.keepDataBackup() }
-        recovery.noteRestore()
+        recovery.recordRestore()
         return recovery.result(cluster, older, Revision(revision.rawValue + Self.revisionJump))
     }
 
     private init(
-        older: [MetadataRecord], holdings: [NodeHoldings], clock: UInt64, origin: String,
+        older: [MetadataRecord], inventories: [NodeInventory], clock: UInt64, origin: String,
         request: Request
     ) throws(DatabaseError) {
         let base = try DurableState(MetadataSnapshot(revision: .none, records: older))
@@ -168,48 +168,49 @@ public struct MetadataRecovery {
         self.base = base
         olderShards = shards
         olderTables = tables
-        self.holdings = holdings.sorted { $0.node.id < $1.node.id }
+        self.inventories = inventories.sorted { $0.node.id < $1.node.id }
         self.clock = clock
         self.origin = origin
         self.request = request
         auditHead = try AuditHead(older.first { $0.key == StoreKey.auditHead })
         ids = base.ids
         nextOperation = base.nextOperation
-        for holding in self.holdings where holding.mapRevision > book?.mapRevision ?? .none {
-            book = holding
+        for inventory in self.inventories where inventory.mapRevision > book?.mapRevision ?? .none {
+            book = inventory
         }
         // A revision of the map is the controller's term and a number of that term.
         if let book { isBookNewer = book.mapRevision.rawValue >> 32 >= base.term.rawValue }
     }
 
-    mutating func note(_ kind: String, _ text: String) {
+    mutating func observe(_ kind: String, _ text: String) {
         findings.append(RecoveredMetadata.Finding(kind: kind, text: text))
     }
 
     private mutating func findCluster() throws(DatabaseError) -> UInt64 {
-        let named = ([base.cluster] + holdings.map(\.cluster)).first { $0 != 0 }
+        let named = ([base.cluster] + inventories.map(\.cluster)).first { $0 != 0 }
         guard let cluster = named else {
             throw DatabaseError(
                 .refused, "no node that responded belongs to a cluster: there is nothing to recover"
             )
         }
-        for holding in holdings where holding.cluster != 0 && holding.cluster != cluster {
-            note(
+        for inventory in inventories where inventory.cluster != 0 && inventory.cluster != cluster {
+            observe(
                 "refused",
-                "node \(holding.node.name) at \(holding.node.rpcAddress) belongs to cluster "
-                    + "\(hex(holding.cluster)), not \(hex(cluster))")
+                "node \(inventory.node.name) at \(inventory.node.rpcAddress) belongs to cluster "
+                    + "\(hex(inventory.cluster)), not \(hex(cluster))")
         }
-        for holding in holdings where holding.level > FormatVersion.highest.rawValue {
-            note(
+        for inventory in inventories where inventory.formatVersion > FormatVersion.highest.rawValue
+        {
+            observe(
                 "refused",
-                "node \(holding.node.name) uses format version \(holding.level), but "
+                "node \(inventory.node.name) uses format version \(inventory.formatVersion), but "
                     + "\(request.version) supports format versions up to "
                     + "\(FormatVersion.highest.rawValue): install a newer kvctl")
         }
-        for holding in holdings where holding.isControlled {
-            note(
+        for inventory in inventories where inventory.isControlled {
+            observe(
                 "refused",
-                "node \(holding.node.name) is connected to an active controller: stop all "
+                "node \(inventory.node.name) is connected to an active controller: stop all "
                     + "controllers of this cluster first, and never start them again with their "
                     + "data"
             )
@@ -221,9 +222,9 @@ public struct MetadataRecovery {
 
     private mutating func findGroups() {
         let unled = leaveOutUnled()
-        var replicas = SortedRecords<GroupID, [ReplicaHolding]>()
-        for holding in holdings {
-            for replica in holding.replicas where !unled.contains(replica.group) {
+        var replicas = SortedRecords<GroupID, [ReplicaInventory]>()
+        for inventory in inventories {
+            for replica in inventory.replicas where !unled.contains(replica.group) {
                 replicas.set((replicas[replica.group] ?? []) + [replica], for: replica.group)
             }
         }
@@ -246,18 +247,18 @@ public struct MetadataRecovery {
         let tables = base.tables + (book?.tables ?? [])
         let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()
         if !names.isEmpty {
-            note(
+            observe(
                 "incomplete",
                 "quorum tables are not recovered: \(names.joined(separator: ", ")); their data "
                     + "stays on the nodes' disks but is not served")
         }
         let groups = base.groups.map(\.group) + (book?.groups ?? [])
         // No map names those that an earlier restore has left out.
-        let held = holdings.flatMap(\.replicas).filter(\.isLeaderless).map(\.group)
-        return Set(groups.filter { !$0.isLed }.map(\.id) + held)
+        let held = inventories.flatMap(\.replicas).filter(\.isLeaderless).map(\.group)
+        return Set(groups.filter { !$0.isRaftGroup }.map(\.id) + held)
     }
 
-    private static func weigh(_ id: GroupID, _ heard: [ReplicaHolding]) -> KnownGroup {
+    private static func weigh(_ id: GroupID, _ heard: [ReplicaInventory]) -> KnownGroup {
         var group = KnownGroup(id: id)
         group.highestTerm = heard.map(\.term).max() ?? .none
         let leader = heard.filter(\.isServing).max { $0.term < $1.term }
@@ -268,14 +269,14 @@ public struct MetadataRecovery {
     }
 
     /// Places the group's replicas according to its own membership.
-    private mutating func place(_ group: KnownGroup, _ authority: ReplicaHolding) {
+    private mutating func place(_ group: KnownGroup, _ authority: ReplicaInventory) {
         let stored = base.groups.first { $0.group.id == group.id }?.group
         let mapped = book?.groups.first { $0.id == group.id }
         var record = Group(
             id: group.id, engine: authority.engine, placements: authority.voters, state: .active)
         for index in record.placements.indices {
             let voter = record.placements[index]
-            let own = holdings.first { $0.node.id == voter.node }?.replicas
+            let own = inventories.first { $0.node.id == voter.node }?.replicas
                 .first { $0.replica == voter.replica }?.disk
             let told = [mapped, stored].compactMap { group in
                 group?.placements.first { $0.replica == voter.replica }?.disk
@@ -283,20 +284,20 @@ public struct MetadataRecovery {
             record.placements[index].disk = own ?? told.first ?? 0
         }
         if let stored, stored.placements.map(\.replica) != record.placements.map(\.replica) {
-            note(
+            observe(
                 "changed",
                 "group \(group.id) has the replicas \(Self.list(record.placements)), not "
                     + "\(Self.list(stored.placements))")
         } else if stored == nil, !base.nodes.isEmpty {
-            note("changed", "group \(group.id) was formed after the metadata was saved")
+            observe("changed", "group \(group.id) was formed after the metadata was saved")
         }
         if authority.isChanging {
-            note(
+            observe(
                 "incomplete",
                 "group \(group.id) is changing its members: retry shortly")
         }
         if !group.isConfirmed {
-            note(
+            observe(
                 "incomplete",
                 "group \(group.id): no leader responded among its replicas "
                     + "\(Self.list(record.placements)); its recovered state may be stale")
@@ -310,17 +311,17 @@ public struct MetadataRecovery {
         let mapped = book?.groups.first { $0.id == id }
         let stored = base.groups.first { $0.group.id == id }
         guard var record = (isBookNewer ? mapped : nil) ?? stored?.group ?? mapped else { return }
-        let answered = record.placements.filter { place in
-            holdings.contains { $0.node.id == place.node }
+        let answered = record.placements.filter { placement in
+            inventories.contains { $0.node.id == placement.node }
         }
         guard answered.count < record.placements.count else {
-            note(
+            observe(
                 "changed", "group \(id) was removed: all its nodes responded and none has a replica"
             )
             known.remove(id)
             return
         }
-        note(
+        observe(
             "incomplete",
             "group \(id): none of its replicas \(Self.list(record.placements)) responded; its "
                 + "saved metadata is kept")
@@ -346,53 +347,53 @@ public struct MetadataRecovery {
                 nodes.set(node, for: node.id)
             }
         }
-        for holding in holdings where holding.node.id != .none {
-            var node = holding.node
+        for inventory in inventories where inventory.node.id != .none {
+            var node = inventory.node
             // Operators change it, nodes do not know.
             if let known = nodes[node.id] {
                 node.isSpare = known.isSpare
             } else {
-                note("changed", "node \(node.name) was admitted after the metadata was saved")
+                observe("changed", "node \(node.name) was admitted after the metadata was saved")
             }
             nodes.set(node, for: node.id)
         }
         for record in groups.elements {
-            for place in record.group.placements {
-                if nodes[place.node] == nil {
-                    note(
+            for placement in record.group.placements {
+                if nodes[placement.node] == nil {
+                    observe(
                         "incomplete",
-                        "node \(place.node), which holds replica \(place.replica) of group "
+                        "node \(placement.node), which holds replica \(placement.replica) of group "
                             + "\(record.group.id), is unknown; it will be admitted when it "
                             + "connects")
                     nodes.set(
                         Node(
-                            id: place.node, name: Controller.unknownNode(place.node),
+                            id: placement.node, name: Controller.unknownNode(placement.node),
                             rpcAddress: "", adminAddress: "", zone: "", isSpare: false,
-                            diskCount: place.disk + 1), for: place.node)
+                            diskCount: placement.disk + 1), for: placement.node)
                 }
-                nodes.update(place.node) { $0.isSpare = false }
+                nodes.update(placement.node) { $0.isSpare = false }
             }
         }
         for node in nodes.elements {
-            let isHere = holdings.contains { $0.node.id == node.id }
+            let isHere = inventories.contains { $0.node.id == node.id }
             let isUsed = groups.elements.contains { $0.group.placementIndex(node: node.id) != nil }
             if !isHere, !isUsed, isBookNewer,
                 book?.nodes.contains(where: { $0.id == node.id }) == false
             {
-                note("changed", "node \(node.name) was removed after the metadata was saved")
+                observe("changed", "node \(node.name) was removed after the metadata was saved")
                 nodes.remove(node.id)
             } else if !isHere {
-                note(
+                observe(
                     "silent",
                     "node \(node.name) does not respond; its saved metadata is kept")
             }
         }
         // If several nodes share a name, the one that responds keeps it, or else the newest.
         for node in nodes.elements {
-            let isHere = holdings.contains { $0.node.id == node.id }
+            let isHere = inventories.contains { $0.node.id == node.id }
             let hasOlderRight = nodes.elements.contains { other in
                 guard other.id != node.id, other.name == node.name else { return false }
-                let isOtherHere = holdings.contains { $0.node.id == other.id }
+                let isOtherHere = inventories.contains { $0.node.id == other.id }
                 return isOtherHere == isHere ? other.id > node.id : isOtherHere
             }
             if hasOlderRight { nodes.update(node.id) { $0.name = "\(node.name)~\(node.id)" } }
@@ -404,8 +405,8 @@ public struct MetadataRecovery {
     /// Retires replicas that are not voters: replaced ones, and learners of abandoned replacements.
     private mutating func retireLeftovers() {
         for replica in base.retired { retired.set(replica, for: replica.replica) }
-        for holding in holdings {
-            for replica in holding.replicas {
+        for inventory in inventories {
+            for replica in inventory.replicas {
                 guard let group = known[replica.group], group.isConfirmed,
                     let authority = group.authority,
                     !authority.isChanging,
@@ -413,16 +414,16 @@ public struct MetadataRecovery {
                     retired[replica.replica] == nil
                 else { continue }
                 let isLearner = authority.learners.contains(replica.replica)
-                note(
+                observe(
                     "changed",
                     "replica \(replica.replica) of group \(replica.group) on node "
-                        + "\(holding.node.name) is "
+                        + "\(inventory.node.name) is "
                         + (isLearner
                             ? "a learner of an aborted replacement, and is deleted"
                             : "no longer a member, and is deleted"))
                 retired.set(
                     RetiredReplica(
-                        group: replica.group, replica: replica.replica, node: holding.node.id,
+                        group: replica.group, replica: replica.replica, node: inventory.node.id,
                         reason: "is not a voter of its group, as found by the restore"),
                     for: replica.replica)
             }

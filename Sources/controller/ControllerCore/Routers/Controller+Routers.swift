@@ -5,7 +5,7 @@ import KVBase
 extension Controller {
     mutating func handle(_ event: RouterEvent, now: Instant, into effects: inout ControllerEffects)
     {
-        guard isActing else { return }
+        guard isActive else { return }
         routers.handle(event, now: now, wallClock: wallClock(now))
         for member in routers.expire(after: runtime.time(.routersRemoveAfter), now: now) {
             decide(
@@ -13,7 +13,7 @@ extension Controller {
                     + RuntimeSetting.routersRemoveAfter.name,
                 event: .plain(.daemonsChanged), kind: .daemon, now: now, into: &effects)
         }
-        let transaction = routers.takeChanges(at: level)
+        let transaction = routers.takeChanges(at: formatVersion)
         if !transaction.changes.isEmpty { store(transaction, then: .nothing, into: &effects) }
     }
 
@@ -24,6 +24,6 @@ extension Controller {
         decide(
             "the operator removed router \(name)", event: .plain(.daemonsChanged), kind: .daemon,
             now: now, into: &effects)
-        store(routers.takeChanges(at: level), then: .answer(request), into: &effects)
+        store(routers.takeChanges(at: formatVersion), then: .response(request), into: &effects)
     }
 }

@@ -76,9 +76,9 @@ public struct RouterMembers: Sendable {
 
     /// The changes that bring the metadata up to date. None below format version 6, whose
     /// controllers reject these records; they are stored once the upgrade is finalized.
-    mutating func takeChanges(at level: FormatVersion) -> MetadataTransaction {
+    mutating func takeChanges(at formatVersion: FormatVersion) -> MetadataTransaction {
         var transaction = MetadataTransaction()
-        guard level >= .routerMembers, !unsaved.isEmpty else { return transaction }
+        guard formatVersion >= .routerMembers, !unsaved.isEmpty else { return transaction }
         for entry in entries where unsaved.remove(entry.slot) != nil {
             transaction.put(StoreKey.router(entry.slot)) { entry.member.encode(into: &$0) }
         }

@@ -17,9 +17,9 @@ extension ClusterView {
     /// Why balancing may not copy into, out of or within a group; nil if it may. A failed disk may
     /// stay in its node for weeks, so only the group's own failures stop an urgent step.
     func obstacle(in group: GroupStatus, isUrgent: Bool = false) -> String? {
-        for (index, place) in group.record.placements.enumerated() {
-            guard let node = nodes[place.node] else { continue }
-            let disk = Int(place.disk)
+        for (index, placement) in group.record.placements.enumerated() {
+            guard let node = nodes[placement.node] else { continue }
+            let disk = Int(placement.disk)
             let isUnaffected =
                 isUrgent && disk < node.disks.count && node.disks[disk].state != .failed
                 && group.reports[index]?.state == .active
@@ -53,8 +53,8 @@ extension ClusterView {
         in group: GroupStatus, within quiet: Nanoseconds,
         ignoring isIgnored: (NodeStatus) -> Bool = { _ in false }
     ) -> String? {
-        for place in group.record.placements {
-            guard let node = nodes[place.node], !isIgnored(node) else { continue }
+        for placement in group.record.placements {
+            guard let node = nodes[placement.node], !isIgnored(node) else { continue }
             if let unrest = unrest(on: node, within: quiet) { return unrest }
         }
         guard !leaderTransfers.isSettled(group.record.id, for: quiet, now: now) else { return nil }
@@ -64,7 +64,7 @@ extension ClusterView {
 
     /// Whether replicas and bytes may be evened out now: one step at a time, and only when no other operation makes progress.
     var isFreeToRebalance: Bool {
-        mode(of: .rebalance) != .off && now - actingSince >= runtime.time(.rebalanceQuiet)
+        mode(of: .rebalance) != .off && now - activeSince >= runtime.time(.rebalanceQuiet)
             && !operations.open.contains {
                 $0.isProposed ? $0.record.rule == .rebalance : makesProgress($0)
             }
@@ -95,13 +95,13 @@ extension ClusterView {
         guard let group = groups[id], !group.hasLeader, let since = group.leaderlessSince,
             now - since >= Self.giveUpAfter
         else { return false }
-        let places = group.record.placements
-        return places.count { place in
-            guard let node = nodes[place.node] else { return false }
+        let placements = group.record.placements
+        return placements.count { placement in
+            guard let node = nodes[placement.node] else { return false }
             // For a leaderless group, only the silence of its nodes dates the loss of the majority.
             return node.isLive
-                || !group.record.isLed && now - node.lastHeard < Self.giveUpAfter
-        } <= places.count / 2
+                || !group.record.isRaftGroup && now - node.lastHeard < Self.giveUpAfter
+        } <= placements.count / 2
     }
 
     // MARK: Leaders
@@ -114,15 +114,15 @@ extension ClusterView {
             let leading = group.reports[leaderIndex],
             !leading.members.contains(where: { isCatchingUp($0, with: from) })
         else { return [] }
-        return zip(group.record.placements, group.reports).compactMap { place, report in
-            guard let to = nodes[place.node], to.isFit(disk: place.disk), !to.isHeld,
+        return zip(group.record.placements, group.reports).compactMap { placement, report in
+            guard let to = nodes[placement.node], to.isFit(disk: placement.disk), !to.isHeld,
                 !to.isInMaintenance, !to.probation.isActive, !to.isClockAhead || from.isClockAhead,
                 let report, report.role == .follower, report.state == .active,
-                from.hears(place.replica)
+                from.hears(placement.replica)
             else { return nil }
             // Under writes, a follower's own report is behind whenever it is older than the leader's.
-            let match = leading.members.first { $0.replica == place.replica }?.match ?? .none
-            return max(report.lastIndex, match) >= leading.commit ? place : nil
+            let match = leading.members.first { $0.replica == placement.replica }?.match ?? .none
+            return max(report.lastIndex, match) >= leading.commit ? placement : nil
         }
     }
 

@@ -6,15 +6,16 @@ import ShardCore
 
 extension ClusterView {
     /// Whether the group's leader reaches a replica whose node is down for the controller. Such a replica still serves.
-    func isHeardByLeader(_ place: Placement, in group: GroupStatus) -> Bool {
-        guard nodes[place.node]?.health == .down, group.isServing,
+    func isHeardByLeader(_ placement: Placement, in group: GroupStatus) -> Bool {
+        guard nodes[placement.node]?.health == .down, group.isServing,
             let leader = nodes[group.leader.node], leader.isLive,
             let silent = leader.silentFollowers,
             let index = group.placementIndex(node: group.leader.node),
             let members = group.reports[index]?.members
         else { return false }
         // A replica that was already replaced is not listed as silent either.
-        return members.contains { $0.replica == place.replica } && !silent.contains(place.replica)
+        return members.contains { $0.replica == placement.replica }
+            && !silent.contains(placement.replica)
     }
 
     func placesHeardByLeaders(on id: NodeID) -> [Placement] {
@@ -31,7 +32,7 @@ extension ClusterView {
         let isCreated = status.createdMask & (1 << index) != 0
         let patience = max(
             runtime.time(.repairAfter), isCreated ? .zero : settings.stallTimeout)
-        guard now - max(status.reportedAt[index], actingSince) >= patience else { return nil }
+        guard now - max(status.reportedAt[index], activeSince) >= patience else { return nil }
         return node.record.name + (isCreated ? " has lost its replica" : " created no replica")
     }
 
@@ -39,23 +40,23 @@ extension ClusterView {
     func replicasNeeded(by group: GroupStatus) -> Int {
         let count = group.record.placements.count
         return owners.of(group.record.id).reduce(count / 2 + 1) { needed, status in
-            let terms = shards[status.shard].flatMap { tables[$0.table]?.quorum?.among(count) }
-            return max(needed, terms?.writes ?? 0, terms?.reads ?? 0)
+            let policy = shards[status.shard].flatMap { tables[$0.table]?.quorum?.among(count) }
+            return max(needed, policy?.writes ?? 0, policy?.reads ?? 0)
         }
     }
 
-    /// The group's healthy replicas, not counting the one at `place`.
-    func goodReplicas(of group: GroupStatus, besides place: Placement) -> Int {
+    /// The group's healthy replicas, not counting the one at `placement`.
+    func goodReplicas(of group: GroupStatus, besides placement: Placement) -> Int {
         group.record.placements.indices.count { index in
-            group.record.placements[index] != place && isGood(index, in: group)
+            group.record.placements[index] != placement && isGood(index, in: group)
         }
     }
 
     /// Whether a replica is active and up to date, on a healthy node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool {
-        let place = group.record.placements[index]
-        return nodes[place.node]?.isFit(disk: place.disk) == true
-            && group.reports[index]?.state == .active && isUpToDate(place.replica)
+        let placement = group.record.placements[index]
+        return nodes[placement.node]?.isFit(disk: placement.disk) == true
+            && group.reports[index]?.state == .active && isUpToDate(placement.replica)
     }
 
     /// Why the replica that a repair would replace can stay, or nil.

@@ -8,14 +8,14 @@ import ShardCore
 protocol ClusterView {
     var settings: ControllerSettings { get }
     var runtime: RuntimeSettings { get }
-    var level: FormatVersion { get }
+    var formatVersion: FormatVersion { get }
     var keyspace: KeyspacePolicy { get }
     func mode(of rule: RuleName) -> RuleMode
 
     // MARK: Time
 
     var now: Instant { get }
-    var actingSince: Instant { get }
+    var activeSince: Instant { get }
     var clock: (at: Instant, milliseconds: UInt64)? { get }
     func wallClock(_ now: Instant) -> UInt64
     func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool
@@ -32,7 +32,7 @@ protocol ClusterView {
     var prices: PriceEstimate { get }
     var operations: Operations { get }
     var formations: GroupFormations { get }
-    var leftovers: PendingDeletions { get }
+    var pendingDeletions: PendingDeletions { get }
     var dataBackup: DataBackup { get }
     var histories: SortedRecords<ShardID, ShardHistory> { get }
     var leaderTransfers: LeaderTransfers { get }
@@ -53,7 +53,7 @@ protocol ClusterView {
     func serves(_ group: GroupStatus) -> Bool
     func isLagging(_ replica: ReplicaID) -> Bool
     func isUpToDate(_ replica: ReplicaID) -> Bool
-    func isLost(extra place: Placement) -> Bool
+    func isLost(extra placement: Placement) -> Bool
     func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)]
     func isHeldUp(_ status: OperationStatus) -> Bool
     func bytesToCopy(of id: GroupID) -> UInt64
@@ -73,8 +73,9 @@ protocol ClusterView {
     ) throws(DatabaseError) -> TargetChoice
     func choose(
         _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID, _ room: ReplicaPlacer.Room, avoiding avoided: [NodeID], heir: NodeID?,
-        bytes: UInt64?, in places: ReplicaPlacer
+        with only: NodeID, _ space: ReplicaPlacer.SpaceRequirement, avoiding avoided: [NodeID],
+        heir: NodeID?,
+        bytes: UInt64?, in placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError>
 
     // MARK: Text
@@ -88,17 +89,17 @@ extension ClusterView {
     /// Chooses the node that takes a replica over: `only`, if that is given.
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID = .none, heir: NodeID? = nil, among places: ReplicaPlacer
+        with only: NodeID = .none, heir: NodeID? = nil, among placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
         choose(
             group, replacing: old, preference, with: only, .beyondReserve, avoiding: [], heir: heir,
-            bytes: nil, in: places)
+            bytes: nil, in: placer)
     }
 
     /// Whether rules may start another shard operation. Proposals are not limited.
-    func hasRoomToAct(_ rule: RuleName) -> Bool { hasRoomToAct(in: mode(of: rule)) }
+    func hasFreeSlot(_ rule: RuleName) -> Bool { hasFreeSlot(in: mode(of: rule)) }
 
-    func hasRoomToAct(in mode: RuleMode) -> Bool {
+    func hasFreeSlot(in mode: RuleMode) -> Bool {
         mode == .propose || operations.onShards.count < runtime[.movesMax]
     }
 

@@ -124,7 +124,7 @@ struct ColdShardRule: Rule {
             let mode = mode(for: seam, in: cluster)
             // A proposal for an adjacent seam must not hold up a merge that needs no approval.
             guard mode == .auto || !isProposed(near: seam, in: cluster),
-                cluster.hasRoomToAct(in: mode), !cluster.isRefused(.coldShards, .shard(seam.lower)),
+                cluster.hasFreeSlot(in: mode), !cluster.isRefused(.coldShards, .shard(seam.lower)),
                 isRested(seam, in: cluster)
             else { continue }
             // One plan per evaluation: each walks over all shards.
@@ -176,7 +176,7 @@ struct ColdShardRule: Rule {
     {
         let (rules, source) = (cluster.rules, cluster.shards[seam.upper]?.group ?? group)
         let merge = LayoutChange.merge(cluster.load(of: seam.upper), from: source, to: group)
-        return (source == group ? nil : rules.repair.brake)
+        return (source == group ? nil : rules.repair.pauseReason)
             ?? rules.balancing.balancer.planner.objection(to: merge)
             ?? rules.largeGroups.obstacle(toMergeIn: group, in: cluster)
     }

@@ -85,8 +85,8 @@ struct DamageFinder: Sendable {
         let patience = cluster.runtime.time(.repairAfter)
         heardByLeaderAt = heardByLeaderAt.filter { now - $0.value < patience }
         for pulse in cluster.nodes.pulses.elements where pulse.isDown {
-            for place in cluster.placesHeardByLeaders(on: pulse.node) {
-                heardByLeaderAt[place.replica] = now
+            for placement in cluster.placesHeardByLeaders(on: pulse.node) {
+                heardByLeaderAt[placement.replica] = now
             }
         }
     }

@@ -15,8 +15,8 @@ struct DomainSpreadRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let (now, mode) = (cluster.now, cluster.mode(of: .repair))
         // Lost replicas come first, and the brakes of repair apply here too.
-        guard mode != .off, now - cluster.actingSince >= cluster.settings.takeOverGrace,
-            !cluster.rules.repair.hasWork, cluster.rules.repair.brake == nil,
+        guard mode != .off, now - cluster.activeSince >= cluster.settings.takeOverGrace,
+            !cluster.rules.repair.hasWork, cluster.rules.repair.pauseReason == nil,
             var search = SpreadSearch(cluster)
         else { return [] }
         let running = cluster.operations.open.filter {
@@ -80,7 +80,7 @@ private struct SpreadSearch {
     private let cluster: any ClusterView
     /// For look-up only.
     private let locations: [NodeID: Location]
-    private var places: ReplicaPlacer
+    private var placer: ReplicaPlacer
     private let candidates: [ReplicaPlacer.Site]
     /// The zones of the candidates, without hosts.
     private let zones: [Location]
@@ -98,8 +98,8 @@ private struct SpreadSearch {
         }
         guard !groups.isEmpty else { return nil }
         (self.cluster, self.locations) = (cluster, locations)
-        places = cluster.places(now: cluster.now)
-        candidates = places.withinShares().sites.elements.filter { $0.objection == nil }
+        placer = cluster.places(now: cluster.now)
+        candidates = placer.withinShares().sites.elements.filter { $0.objection == nil }
         zones = Set(candidates.map(\.zone)).sorted().map { Location(zone: $0) }
     }
 
@@ -108,10 +108,10 @@ private struct SpreadSearch {
         guard let group = cluster.groups[id], group.lacking == 0 else { return nil }
         let members = group.record.placements.map(\.node)
         var worst: (rank: (Int, Int), place: Placement)?
-        for place in group.record.placements {
-            let others = members.filter { $0 != place.node }.compactMap { locations[$0] }
-            let overlap = locations[place.node]?.overlap(with: others) ?? 0
-            let rank = (overlap, place.node == group.leader.node ? 0 : 1)
+        for placement in group.record.placements {
+            let others = members.filter { $0 != placement.node }.compactMap { locations[$0] }
+            let overlap = locations[placement.node]?.overlap(with: others) ?? 0
+            let rank = (overlap, placement.node == group.leader.node ? 0 : 1)
             // The zones give a lower bound, which spares a cluster of one or two zones the walk over its nodes.
             guard worst.map({ rank > $0.rank }) ?? true,
                 zones.contains(where: { $0.overlap(with: others) < overlap }),
@@ -119,13 +119,13 @@ private struct SpreadSearch {
                     !members.contains($0.node) && $0.location.overlap(with: others) < overlap
                 })
             else { continue }
-            worst = (rank, place)
+            worst = (rank, placement)
         }
         return worst.flatMap { cluster.obstacle(in: group) == nil ? $0.place : nil }
     }
 
     func move(_ old: Placement, of id: GroupID) -> Result<Replacement, DatabaseError> {
-        cluster.replacement(of: old, in: id, .share, among: places.withinShares()).flatMap { plan in
+        cluster.replacement(of: old, in: id, .share, among: placer.withinShares()).flatMap { plan in
             if let group = cluster.groups[id],
                 cluster.isSpreadBetter(group, without: old, on: plan.node)
             {
@@ -140,7 +140,7 @@ private struct SpreadSearch {
         }
     }
 
-    mutating func take(_ plan: Replacement) { places.take(plan.new, bytes: plan.bytes) }
+    mutating func take(_ plan: Replacement) { placer.take(plan.new, bytes: plan.bytes) }
 
     /// Names the host if the replica shares one, otherwise the zone.
     func reason(_ plan: Replacement) -> String {

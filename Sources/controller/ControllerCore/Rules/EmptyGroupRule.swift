@@ -56,7 +56,7 @@ struct EmptyGroupRule: Rule {
 
     /// The end of the group's log records where its keys went, so the data backup must have it.
     private func isBackedUpWhole(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
-        guard cluster.hasDataBackup, group.record.isLed else { return true }
+        guard cluster.hasDataBackup, group.record.isRaftGroup else { return true }
         let leader = group.placementIndex(node: group.leader.node).flatMap { group.reports[$0] }
         return cluster.dataBackup[group.record.id]?.stored ?? .none >= leader?.commit ?? .none
     }
@@ -77,6 +77,6 @@ struct EmptyGroupRule: Rule {
     }
 
     private func hasFormerCopy(_ id: GroupID, in cluster: any ClusterView) -> Bool {
-        cluster.leftovers.former.elements.contains { $0.record.group == id }
+        cluster.pendingDeletions.former.elements.contains { $0.record.group == id }
     }
 }

@@ -32,13 +32,13 @@ struct EvacuationRule: Rule {
             cluster.nodes.elements.filter(\.isLive), lostMax: cluster.runtime[.repairLostMax])
         var proposals: [Proposal] = []
         for node in unfit.compactMap({ cluster.nodes[$0.node] }) {
-            proposals += evacuate(node, isBraked: brakes.pace == .stopped, cluster)
+            proposals += evacuate(node, isThrottled: brakes.pace == .stopped, cluster)
         }
         return proposals
     }
 
     private mutating func evacuate(
-        _ node: NodeStatus, isBraked: Bool, _ cluster: any ClusterView
+        _ node: NodeStatus, isThrottled: Bool, _ cluster: any ClusterView
     ) -> [Proposal] {
         let pinned = node.probation.isActive ? cluster.pinnedLeaders : []
         var proposals: [Proposal] = []
@@ -51,10 +51,10 @@ struct EvacuationRule: Rule {
             else { continue }
             let number = last.map { $0.term == group.leader.term ? $0.number + 1 : 0 } ?? 0
             var action: Proposal.Action?
-            if let illness = node.illness(onDisk: group.record.placements[own].disk) {
+            if let degradation = node.degradation(onDisk: group.record.placements[own].disk) {
                 // A full disk takes no writes while it leads, and a transfer costs nothing.
-                if illness.isFull || !isBraked
-                    || illness.lasted >= cluster.runtime.time(.repairPauseMax)
+                if degradation.isFull || !isThrottled
+                    || degradation.lasted >= cluster.runtime.time(.repairPauseMax)
                 {
                     action = force(group, attempt: number, cluster)
                 }
@@ -68,7 +68,7 @@ struct EvacuationRule: Rule {
                 Attempt(term: group.leader.term, number: number, retryAt: cluster.now + pause),
                 for: id)
             if number == 0 { begun.append(id) }
-            let reason = node.isIll ? "it is degraded" : "it is on probation"
+            let reason = node.isDegraded ? "it is degraded" : "it is on probation"
             proposals.append(Proposal(action: action, reason: reason))
         }
         return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals
@@ -91,13 +91,13 @@ struct EvacuationRule: Rule {
     ) -> Proposal.Action? {
         var fit: [(node: NodeStatus, report: ReplicaReport)] = []
         var recovering = 0
-        for (place, report) in zip(group.record.placements, group.reports) {
-            guard place.node != group.leader.node, let report, report.state == .active,
-                report.role != .learner, let node = cluster.nodes[place.node], node.isLive,
-                !node.reportsSlow(disk: place.disk)
+        for (placement, report) in zip(group.record.placements, group.reports) {
+            guard placement.node != group.leader.node, let report, report.state == .active,
+                report.role != .learner, let node = cluster.nodes[placement.node], node.isLive,
+                !node.reportsSlow(disk: placement.disk)
             else { continue }
-            if let illness = node.illness(onDisk: place.disk) {
-                if illness.isFading { recovering += 1 }
+            if let degradation = node.degradation(onDisk: placement.disk) {
+                if degradation.isFading { recovering += 1 }
             } else {
                 fit.append((node, report))
             }
@@ -138,6 +138,6 @@ struct EvacuationRule: Rule {
         return Proposal(
             action: .note(nodes: [node.record.id], group: groups.count == 1 ? groups[0] : .none),
             reason: "moves the leaders of groups \(named)\(rest) off \(node.record.name): "
-                + (node.illness?.reason ?? "it is on probation"))
+                + (node.degradation?.reason ?? "it is on probation"))
     }
 }

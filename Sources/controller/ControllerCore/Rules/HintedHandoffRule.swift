@@ -14,17 +14,17 @@ struct HintedHandoffRule: Rule {
         case updateShards
     }
 
-    private static let substitutesMax = 2
+    private static let hintReplicasMax = 2
     /// A node that is down for this long is not expected back soon.
     private static let lossPatience = Nanoseconds.seconds(300)
 
     /// At most one change for each group.
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        guard cluster.now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
+        guard cluster.now - cluster.activeSince >= cluster.settings.takeOverGrace else { return [] }
         // A swap may be storing new placements.
         guard cluster.operations.fencedTables.isEmpty else { return [] }
         var search = FreeNodeSearch(cluster)
-        return cluster.groups.select { !$0.record.isLed }.compactMap { group in
+        return cluster.groups.select { !$0.record.isRaftGroup }.compactMap { group in
             // Changes of owners go first.
             guard group.record.state == .active, !group.isStoring,
                 cluster.operations.working(on: group.record.id) == nil
@@ -36,74 +36,75 @@ struct HintedHandoffRule: Rule {
     /// Whether hint stores will make room for an owner once the group's copy to `node` is cancelled. `places`: without
     /// that copy.
     func makesRoom(
-        in group: GroupStatus, withoutCopyTo node: NodeID, among places: ReplicaPlacer,
+        in group: GroupStatus, withoutCopyTo node: NodeID, among placer: ReplicaPlacer,
         in cluster: any ClusterView
     ) -> Bool {
-        guard !group.record.isLed, !isSloppy(group, in: cluster) else { return false }
-        var search = FreeNodeSearch(cluster, places: places)
-        let taken = group.stored.places.map(\.node).filter { $0 != node }
-        return isSubstituteInTheWay(of: group, on: taken, &search, in: cluster)
+        guard !group.record.isRaftGroup, !isSloppy(group, in: cluster) else { return false }
+        var search = FreeNodeSearch(cluster, placer: placer)
+        let taken = group.stored.members.map(\.node).filter { $0 != node }
+        return isBlockedByHintReplica(of: group, on: taken, &search, in: cluster)
     }
 
     private func proposal(
         for group: GroupStatus, _ search: inout FreeNodeSearch, in cluster: any ClusterView
     ) -> Proposal? {
         let id = group.record.id
-        if let place = group.stored.others.first(where: {
+        if let placement = group.stored.others.first(where: {
             mayLeave($0, group, &search, in: cluster)
         }) {
             return Proposal(
-                action: .substitutes(id, .remove(place)),
-                reason: cluster.isLost(extra: place)
+                action: .hintReplicas(id, .remove(placement)),
+                reason: cluster.isLost(extra: placement)
                     ? "has lost its hint store" : "no longer stores hints")
         }
-        if group.stored.others.count < Self.substitutesMax {
+        if group.stored.others.count < Self.hintReplicasMax {
             // One node stays free for the next owner, and one for each that lacks.
             let free = search.best(2 + group.lacking, for: group)
             if free.count > 1 + group.lacking,
-                let place = free.first(where: { !search.isReserved($0.node, for: group) })
+                let placement = free.first(where: { !search.isReserved($0.node, for: group) })
             {
                 return Proposal(
-                    action: .substitutes(id, .add(place)),
+                    action: .hintReplicas(id, .add(placement)),
                     reason: "stores hints for unavailable replicas")
             }
         }
         guard !cluster.lateShards(of: group.current).isEmpty else { return nil }
-        return Proposal(action: .substitutes(id, .updateShards))
+        return Proposal(action: .hintReplicas(id, .updateShards))
     }
 
     /// A hint replica of a sloppy table may hold the only copy of a write. It stays until it has
     /// handed all writes over, or an operator drains its dead node.
     private func mayLeave(
-        _ place: Placement, _ group: GroupStatus, _ search: inout FreeNodeSearch,
+        _ placement: Placement, _ group: GroupStatus, _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
     )
         -> Bool
     {
-        guard let node = cluster.nodes[place.node] else { return true }
+        guard let node = cluster.nodes[placement.node] else { return true }
         let owned = cluster.owners.of(group.record.id)
         let isSloppy = self.isSloppy(group, in: cluster)
-        if node.hasReported, cluster.isLost(extra: place) {
+        if node.hasReported, cluster.isLost(extra: placement) {
             // Its disk may just be unmounted.
             return !isSloppy || cluster.now - node.lostExtras.since >= Self.lossPatience
         }
         let isDiskLost =
-            Int(place.disk) < node.disks.count && node.disks[Int(place.disk)].state == .failed
+            Int(placement.disk) < node.disks.count
+            && node.disks[Int(placement.disk)].state == .failed
         if node.isLive, node.hasReported, isDiskLost { return true }
         let areOwnersUp = group.record.placements.allSatisfy {
             cluster.nodes[$0.node]?.isLive == true
         }
         let isUnwanted =
             node.isHeld || node.record.isSpare || node.weight == 0
-            || isSubstituteInTheWay(
-                of: group, on: group.stored.places.map(\.node), &search, in: cluster)
-            || areOwnersUp && search.isReserved(place.node, for: group)
+            || isBlockedByHintReplica(
+                of: group, on: group.stored.members.map(\.node), &search, in: cluster)
+            || areOwnersUp && search.isReserved(placement.node, for: group)
         if isSloppy {
             // It may hold hints unless it reports none, and may have got more since then.
             let keepsNothing =
                 node.isLive
                 && owned.allSatisfy { status in
-                    let report = status.members.first { $0.replica == place.replica }?.report
+                    let report = status.members.first { $0.replica == placement.replica }?.report
                     return report?.kept == 0 && report?.epoch == status.placement.epoch
                 }
             return node.isHeld && isGone(node, in: cluster)
@@ -114,14 +115,14 @@ struct HintedHandoffRule: Rule {
 
     /// Whether hint replicas leave no node for the next owner: one is needed now, or the node that
     /// was kept free is not just briefly away.
-    private func isSubstituteInTheWay(
+    private func isBlockedByHintReplica(
         of group: GroupStatus, on taken: [NodeID], _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
     ) -> Bool {
         let isOwnerWanted =
             group.lacking > 0
-            || group.record.placements.contains { place in
-                cluster.nodes[place.node].map { !$0.isLive || $0.isHeld } ?? true
+            || group.record.placements.contains { placement in
+                cluster.nodes[placement.node].map { !$0.isLive || $0.isHeld } ?? true
             }
         if isOwnerWanted { return !search.hasAny(for: group, beside: taken) }
         return cluster.nodes.elements.allSatisfy { node in
@@ -145,14 +146,14 @@ struct HintedHandoffRule: Rule {
 /// Finds nodes that could take another replica of a group. It reads the cluster once for all groups, and only on demand.
 private struct FreeNodeSearch {
     private let cluster: any ClusterView
-    private lazy var places = cluster.places(now: cluster.now)
+    private lazy var placer = cluster.places(now: cluster.now)
     private lazy var eligible = cluster.nodes.select { $0.isEligible }.map {
         (id: $0.record.id, replicas: $0.replicas)
     }
 
-    init(_ cluster: any ClusterView, places: ReplicaPlacer? = nil) {
+    init(_ cluster: any ClusterView, placer: ReplicaPlacer? = nil) {
         self.cluster = cluster
-        if let places { self.places = places }
+        if let placer { self.placer = placer }
     }
 
     mutating func hasAny(for group: GroupStatus, beside others: [NodeID]) -> Bool {
@@ -164,14 +165,14 @@ private struct FreeNodeSearch {
     /// Returns at most `count` placements. Other failure domains come first, then fuller nodes, so
     /// that emptier ones stay free for owners.
     mutating func best(_ count: Int, for group: GroupStatus) -> [Placement] {
-        let others = group.stored.places.map(\.node)
+        let others = group.stored.members.map(\.node)
         let ranked = eligible.filter { !others.contains($0.id) }.map {
-            (places.neighbours(of: $0.id, among: others), -$0.replicas, $0.id)
+            (placer.neighbours(of: $0.id, among: others), -$0.replicas, $0.id)
         }
         var found: [Placement] = []
         for (_, _, node) in ranked.sorted(by: <) where found.count < count {
-            if let place = place(on: node, for: group.record.id, beside: others) {
-                found.append(place)
+            if let placement = place(on: node, for: group.record.id, beside: others) {
+                found.append(placement)
             }
         }
         return found
@@ -213,6 +214,6 @@ private struct FreeNodeSearch {
         -> Placement?
     {
         let wish = ReplicaPlacer.Wish(group: group, preference: .share, beside: others, only: node)
-        return places.best(for: wish).place
+        return placer.best(for: wish).place
     }
 }

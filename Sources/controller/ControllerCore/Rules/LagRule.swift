@@ -168,11 +168,11 @@ struct LagRule: Rule {
         var behind: [GroupID: Int] = [:]
         var due: [ReplicaID] = []
         for group in cluster.groups.elements {
-            for (index, place) in group.record.placements.enumerated() {
-                guard let lag = lags[place.replica] else { continue }
+            for (index, placement) in group.record.placements.enumerated() {
+                guard let lag = lags[placement.replica] else { continue }
                 guard isJudged(group, index, in: cluster) else {
                     // The node has another problem, or the group has no leader.
-                    lags.update(place.replica) { lag in
+                    lags.update(placement.replica) { lag in
                         lag.restart(now: cluster.now)
                         lag.trend = LagTrend()
                     }
@@ -187,7 +187,7 @@ struct LagRule: Rule {
                 if lag.declaredAt == nil, !isGaining,
                     cluster.now - lag.since >= patience + Lag.grace(lag.snapshotBytes)
                 {
-                    due.append(place.replica)
+                    due.append(placement.replica)
                 }
             }
         }
@@ -231,9 +231,9 @@ struct LagRule: Rule {
 
     /// Whether only the replica itself can be at fault when it is behind.
     private func isJudged(_ group: GroupStatus, _ index: Int, in cluster: any ClusterView) -> Bool {
-        let place = group.record.placements[index]
-        guard group.hasLeader, group.isServing, group.leader.node != place.node,
-            let node = cluster.nodes[place.node], node.isSound(disk: place.disk),
+        let placement = group.record.placements[index]
+        guard group.hasLeader, group.isServing, group.leader.node != placement.node,
+            let node = cluster.nodes[placement.node], node.isSound(disk: placement.disk),
             !node.isInMaintenance,
             cluster.nodes[group.leader.node]?.isLive == true
         else { return false }

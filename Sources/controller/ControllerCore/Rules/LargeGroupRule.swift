@@ -6,8 +6,8 @@ import ShardCore
 struct LargeGroupRule: Rule {
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         // Below that level, moves go through the log.
-        guard cluster.level >= .bulkTransfers, cluster.mode(of: .largeShard) != .off,
-            cluster.hasRoomToAct(.largeShard)
+        guard cluster.formatVersion >= .bulkTransfers, cluster.mode(of: .largeShard) != .off,
+            cluster.hasFreeSlot(.largeShard)
         else {
             return []
         }

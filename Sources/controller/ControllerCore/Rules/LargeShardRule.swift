@@ -29,7 +29,7 @@ struct LargeShardRule: Rule {
         // One plan per evaluation: each walks over all shards.
         for id in shards {
             guard let shard = cluster.shards[id], let report = cluster.shards.count(of: shard),
-                cluster.hasRoomToAct(.largeShard),
+                cluster.hasFreeSlot(.largeShard),
                 !cluster.isRefused(.largeShard, .shard(id)),
                 cluster.operations.working(on: id) == nil,
                 !cluster.operations.isBusy(shard.group), cluster.serving(shard.group) != nil,
@@ -117,7 +117,7 @@ struct LargeShardRule: Rule {
             let id = group.record.id
             guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
                 !cluster.operations.isBusy(id),
-                cluster.capacity(of: id)?.hasRoom(for: half) != false,
+                cluster.capacity(of: id)?.hasSpace(for: half) != false,
                 cluster.space.headroom(in: id) >= half
             else { continue }
             let bytes = cluster.shards.bytes(in: id)

@@ -26,12 +26,12 @@ struct LogTailRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         // Below that version, nothing reunites a table with rare transactions. A proposed key would be far from the end
         // once it is approved.
-        guard cluster.level >= .colocation, cluster.mode(of: .largeShard) == .auto else {
+        guard cluster.formatVersion >= .colocation, cluster.mode(of: .largeShard) == .auto else {
             watches = [:]
             return []
         }
         let logs = findLogs(in: cluster)
-        guard cluster.hasRoomToAct(.largeShard), cluster.rules.repair.brake == nil,
+        guard cluster.hasFreeSlot(.largeShard), cluster.rules.repair.pauseReason == nil,
             let log = logs.first(where: { isDue($0, in: cluster) })
         else { return [] }
         // One plan per evaluation: each walks over all shards.
@@ -115,7 +115,7 @@ struct LogTailRule: Rule {
         for table: Table, from source: GroupID, among logs: [Log], in cluster: any ClusterView
     ) -> MoveTarget? {
         let piece = pieceBytes(in: source, cluster)
-        func fits(_ id: GroupID) -> Bool { cluster.capacity(of: id)?.hasRoom(for: piece) != false }
+        func fits(_ id: GroupID) -> Bool { cluster.capacity(of: id)?.hasSpace(for: piece) != false }
         let tailGroups = logs.map(\.shard.group) + recentTargets(in: cluster)
         var best: (bytes: UInt64, group: GroupID)?
         for group in cluster.groups.elements

@@ -36,7 +36,7 @@ struct MassFailure: Sendable {
     /// A new controller times all failures anew. The factor leaves room for its nodes to reconnect and report.
     static func mayBeUndetected(in cluster: any ClusterView) -> Bool {
         let silence = cluster.settings.nodeDownAfter + cluster.runtime.time(.repairAfter)
-        return cluster.now - cluster.actingSince < max(silence, cluster.settings.illAfter) * 2
+        return cluster.now - cluster.activeSince < max(silence, cluster.settings.degradedAfter) * 2
             && cluster.nodes.elements.contains {
                 !$0.groups.isEmpty
                     && (!$0.isLive || !$0.hasReported || $0.failedSince != nil || $0.isSlow)

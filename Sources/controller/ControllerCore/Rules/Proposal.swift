@@ -16,7 +16,7 @@ struct Proposal: Sendable {
         case cancel(OperationID)
         /// Records that the colocated set of this table is in one group again.
         case endReunion(TableID)
-        case substitutes(GroupID, HintedHandoffRule.Change)
+        case hintReplicas(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
         /// Puts an empty node into the spare pool.
         case makeSpare(NodeID)

@@ -66,7 +66,7 @@ struct Repair: Sendable {
     private(set) var hasWork = false
 
     /// Why optional copies must wait, or nil. After the pause, they only yield to repairs.
-    var brake: String? { isPauseOver && !hasWork ? nil : massFailure }
+    var pauseReason: String? { isPauseOver && !hasWork ? nil : massFailure }
 
     init(of cluster: any ClusterView, _ history: inout History) {
         let (lost, heard) = history.finder.lost(in: cluster)

@@ -63,7 +63,7 @@ extension ClusterView {
     /// An operator who has set only `repair.after` has already chosen when repair begins. Below format version 7,
     /// nodes do not report the writes that a wait would make fail.
     var repairGrace: Nanoseconds {
-        guard level >= .storedTimers else { return .zero }
+        guard formatVersion >= .storedTimers else { return .zero }
         let isStartChosen =
             runtime.explicit(.repairAfter) != nil
             || settings.repairAfter != ControllerSettings.defaultRepairAfter
@@ -84,14 +84,14 @@ extension ClusterView {
         return absence < repairGrace ? repairGrace - absence : nil
     }
 
-    /// Whether the replica at `place` is worth waiting for, and the rest of its group is safe without it.
-    func canWait(for place: Placement, in group: GroupStatus) -> Bool {
-        let places = group.record.placements
-        guard group.lacking == 0, places.count > replicasNeeded(by: group) else { return false }
-        return zip(places, group.reports).allSatisfy { other, report in
+    /// Whether the replica at `placement` is worth waiting for, and the rest of its group is safe without it.
+    func canWait(for placement: Placement, in group: GroupStatus) -> Bool {
+        let placements = group.record.placements
+        guard group.lacking == 0, placements.count > replicasNeeded(by: group) else { return false }
+        return zip(placements, group.reports).allSatisfy { other, report in
             guard report?.state != .failed, !isLagging(other.replica), let node = nodes[other.node]
             else { return false }
-            return other == place || node.health != .down && !node.probation.isActive
+            return other == placement || node.health != .down && !node.probation.isActive
         }
     }
 

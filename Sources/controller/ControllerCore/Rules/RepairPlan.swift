@@ -54,7 +54,7 @@ struct RepairPlan: Sendable {
             room = min(room, 1 - open.count { $0.record.origin == RuleName.repair.rawValue })
         }
         var searches = cluster.settings.repairLooksMax
-        lazy var places = cluster.places(now: now)
+        lazy var placer = cluster.places(now: now)
         lazy var domains = FailureDomains(cluster.nodes)
         for var damage in damages {
             let id = damage.group
@@ -87,15 +87,15 @@ struct RepairPlan: Sendable {
             }
             let stillWorks =
                 report?.state == .active && cluster.nodes[damage.old.node]?.health != .down
-            var candidates = stillWorks ? places.withoutDegraded() : places
+            var candidates = stillWorks ? placer.withoutDegraded() : placer
             if let running {
                 candidates = candidates.withoutCopy(
                     of: cluster.bytesToCopy(of: id), to: running.record.new)
             }
-            func search(among places: ReplicaPlacer) -> Result<Replacement, DatabaseError> {
+            func search(among placer: ReplicaPlacer) -> Result<Replacement, DatabaseError> {
                 cluster.replacement(
                     of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
-                    heir: heirs[damage.old.node], among: places)
+                    heir: heirs[damage.old.node], among: placer)
             }
             var found = search(among: candidates)
             // A hint store makes room for an owner only when no operation is running.
@@ -109,7 +109,7 @@ struct RepairPlan: Sendable {
             switch found {
             case .failure(let error):
                 // The target of a copy that was rolled back is free soon, and a drain must not get it again.
-                let isFreeSoon = cluster.leftovers.retired.elements.contains {
+                let isFreeSoon = cluster.pendingDeletions.retired.elements.contains {
                     $0.group == id && cluster.nodes[$0.node]?.isLive == true
                 }
                 if !isFreeSoon { claims.removeAll { $0.group == id } }
@@ -136,7 +136,7 @@ struct RepairPlan: Sendable {
                 if let running {
                     acts.append(.rollBack(running.record, reason: damage.reason))
                 } else {
-                    places.take(plan.new, bytes: plan.bytes)
+                    placer.take(plan.new, bytes: plan.bytes)
                     acts.append(.begin(plan, reason: damage.reason))
                 }
             }

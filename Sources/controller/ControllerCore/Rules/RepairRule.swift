@@ -22,7 +22,7 @@ struct RepairRule: Rule {
 
     var hasWork: Bool { last?.hasWork ?? false }
     /// Why an outage stops repairs, or nil. That is no time for optional copies either.
-    var brake: String? { last?.brake }
+    var pauseReason: String? { last?.pauseReason }
     var delays: [RepairDelay] { last.map { Array($0.delays.elements) } ?? [] }
     var wait: Repair.Wait? { last?.wait }
     var claims: [(group: GroupID, node: NodeID)] { last?.plan.claims ?? [] }
@@ -33,7 +33,7 @@ struct RepairRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
         // Right after a failover nodes have not reconnected yet: all would look lost.
-        guard now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
+        guard now - cluster.activeSince >= cluster.settings.takeOverGrace else { return [] }
         guard cluster.mode(of: .repair) != .off else {
             last = nil
             return Self.persist([history.pause.end()] + timeZoneWaits(for: [], in: cluster))
@@ -49,7 +49,7 @@ struct RepairRule: Rule {
             proposals.append(Proposal(action: action, origin: .repair, reason: reason))
         }
         if let wait { propose(.noteOnce(.cluster), "repair waits: \(wait.reason)") }
-        if repair.isPauseOver, let failure = repair.brake {
+        if repair.isPauseOver, let failure = repair.pauseReason {
             propose(
                 .noteOnce(.cluster),
                 "repair resumes after repair.pause.max, one replica at a time: \(failure)")

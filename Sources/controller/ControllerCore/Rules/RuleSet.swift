@@ -9,7 +9,7 @@ struct RuleSet: Sendable {
     var lag = LagRule()
     var repair = RepairRule()
     var domainSpread = DomainSpreadRule()
-    var substitutes = HintedHandoffRule()
+    var hintReplicas = HintedHandoffRule()
     var reunion = ReunionRule()
 
     // Load.
@@ -30,7 +30,7 @@ struct RuleSet: Sendable {
         RuleSlot(\.lag),
         RuleSlot(\.repair),
         RuleSlot(\.domainSpread),
-        RuleSlot(\.substitutes),
+        RuleSlot(\.hintReplicas),
         RuleSlot(\.reunion),
 
         // Load.

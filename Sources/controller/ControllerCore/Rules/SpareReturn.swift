@@ -20,7 +20,9 @@ enum SpareReturn {
 
     /// A node must be stable for as long as it must be to receive a replica, so that it is never refilled first.
     static func proposal(in cluster: any ClusterView) -> Proposal? {
-        guard cluster.level >= .spareReturn, cluster.mode(of: .repair) == .auto else { return nil }
+        guard cluster.formatVersion >= .spareReturn, cluster.mode(of: .repair) == .auto else {
+            return nil
+        }
         let quiet = cluster.runtime.time(.rebalanceQuiet)
         for node in cluster.nodes.elements where node.groups.isEmpty && node.isEligible {
             let id = node.record.id

@@ -17,16 +17,16 @@ extension Controller {
     }
 
     /// Whether a joining owner or a hint replica is missing from its node.
-    func isLost(extra place: Placement) -> Bool {
-        nodes[place.node]?.lostExtras.replicas.contains(place.replica) == true
+    func isLost(extra placement: Placement) -> Bool {
+        nodes[placement.node]?.lostExtras.replicas.contains(placement.replica) == true
     }
 
     private func createdExtras(on node: NodeID) -> [ReplicaID] {
-        let newcomers = operations.open.filter {
+        let joiningOwners = operations.open.filter {
             $0.record.kind.bringsReplica && isCreated(by: $0.record, isConfirmed: $0.isConfirmed)
         }
-        let places = newcomers.map(\.record.new) + groups.elements.flatMap(\.createdOthers)
-        return places.filter { $0.node == node }.map(\.replica)
+        let placements = joiningOwners.map(\.record.new) + groups.elements.flatMap(\.createdOthers)
+        return placements.filter { $0.node == node }.map(\.replica)
     }
 
     /// Handles voters and owners that the node does not host. If one led, its leadership is lost.

@@ -75,7 +75,7 @@ extension Controller {
 
     // MARK: Complaints
 
-    mutating func noteUnreached(_ id: NodeID, by reporter: ConnectionID, now: Instant) {
+    mutating func recordUnreached(_ id: NodeID, by reporter: ConnectionID, now: Instant) {
         nodes.update(id) { node in
             guard node.connection != nil else { return }
             node.unreached.removeAll { now - $0.last >= Self.complaintPause }

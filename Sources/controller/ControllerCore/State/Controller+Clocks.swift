@@ -10,7 +10,7 @@ extension Controller {
     mutating func observe(
         clocksAhead connections: [ConnectionID], now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing else { return }
+        guard isActive else { return }
         for node in nodes.elements {
             let isAhead = node.connection.map(connections.contains) ?? false
             guard isAhead != node.isClockAhead else { continue }

@@ -17,7 +17,7 @@ extension Controller {
 
     /// The setting `copy.rate` in bytes per second; nil while it is off, or while some nodes may not know it.
     public var copyRateLimit: UInt64? {
-        level >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
+        formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
     }
 
     /// The longest time that any rule waits before it reacts to a failure or to load.
@@ -64,14 +64,14 @@ extension Controller {
         let (bytes, copyRate) = (runtime[.splitBytes], copyRateLimit)
         runtime = settings
         if copyRateLimit != copyRate {
-            effects.append(.levels)
+            effects.append(.formatVersions)
             // Earlier copies may have been held back by a limit that no longer applies.
             if copyRateLimit ?? .max > copyRate ?? .max { operations.forgetRates() }
         }
         if runtime[.splitBytes] != bytes {
             rules.largeShards.rescan(shards, bytesMax: runtime[.splitBytes])
         }
-        outbox.answer(request, .success(.none))
+        outbox.respond(request, .success(.none))
     }
 
     /// Loads the stored settings, and returns messages for the decision log. A setting that this

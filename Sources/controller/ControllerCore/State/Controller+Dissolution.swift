@@ -39,7 +39,7 @@ extension Controller {
         transaction.changes += [
             .delete(key: StoreKey.group(id)), .delete(key: StoreKey.nomination(id)),
         ]
-        let replicas = group.stored.places.map { placement in
+        let replicas = group.stored.members.map { placement in
             RetiredReplica(
                 group: id, replica: placement.replica, node: placement.node, reason: reason)
         }
@@ -63,9 +63,9 @@ extension Controller {
     mutating func dissolved(
         _ id: GroupID, _ replicas: [RetiredReplica], leader: NodeID, now: Instant
     ) {
-        for replica in replicas { leftovers.keep(replica) }
+        for replica in replicas { pendingDeletions.keep(replica) }
         groups.vacate(replicas.map(\.node), id, leader: leader, on: &nodes)
-        leftovers.retiredLookAt = now
+        pendingDeletions.retiredLookAt = now
         outbox.publish(.groupRemoved(id))
     }
 

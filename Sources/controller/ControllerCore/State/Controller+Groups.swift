@@ -26,7 +26,7 @@ extension Controller {
     /// The number of groups of a kind that are formed at once. Shards cannot move between quorum
     /// groups, so there is one of those per node, to spread the load.
     func groupsFormed(of kind: GroupKind) -> Int {
-        let eligible = kind.isLed ? 0 : nodes.elements.count(where: \.isEligible)
+        let eligible = kind.isRaftGroup ? 0 : nodes.elements.count(where: \.isEligible)
         return max(1, settings.groupsInitial, eligible)
     }
 
@@ -34,12 +34,12 @@ extension Controller {
     /// `ids`. With too few nodes, Raft groups shrink, down to `replicas.min`. Quorum groups never
     /// do.
     mutating func plan(_ kind: GroupKind) -> Result<[GroupRecord], DatabaseError> {
-        var places = places(now: stepTime)
+        var placer = places(now: stepTime)
         let replicas = kind.replicas
-        let needed = kind.isLed ? min(replicas, Int(runtime[.replicasMin])) : replicas
+        let needed = kind.isRaftGroup ? min(replicas, Int(runtime[.replicasMin])) : replicas
         var records: [GroupRecord] = []
         for _ in 0..<groupsFormed(of: kind) {
-            let chosen = places.form(count: replicas, room: .any)
+            let chosen = placer.form(count: replicas, space: .any)
             guard chosen.count >= needed else {
                 return .failure(
                     DatabaseError(
@@ -48,7 +48,7 @@ extension Controller {
                             + "spares, found \(chosen.count)"))
             }
             var group = ids.newGroup(on: chosen, engine: kind.engine)
-            group.isLed = kind.isLed
+            group.isRaftGroup = kind.isRaftGroup
             records.append(GroupRecord(group: group, wanted: replicas))
         }
         for record in records { groups.plan(record) }
@@ -72,7 +72,7 @@ extension Controller {
     /// Tells the nodes of a group to create the replicas that were never created.
     mutating func createReplicas(of id: GroupID, now: Instant) {
         guard let group = groups[id] else { return }
-        for (index, placement) in group.stored.places.enumerated()
+        for (index, placement) in group.stored.members.enumerated()
         where group.createdMask & (1 << index) == 0 && group.createAgainAt[index] <= now {
             // What a node that has not reported yet hosts is not known.
             guard let node = nodes[placement.node], node.isLive, node.hasReported else { continue }
@@ -93,7 +93,7 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         // The group may have given it up meanwhile.
-        guard let index = groups[id]?.stored.places.firstIndex(where: { $0.replica == replica })
+        guard let index = groups[id]?.stored.members.firstIndex(where: { $0.replica == replica })
         else { return }
         if let error {
             effects.append(
@@ -147,11 +147,11 @@ extension Controller {
 
 extension IDAllocators {
     /// Allocates the IDs of a new group and its replicas.
-    mutating func newGroup(on places: [Placement], engine: EngineKind) -> Group {
+    mutating func newGroup(on placements: [Placement], engine: EngineKind) -> Group {
         Group(
             id: IDAllocators.take(&group), engine: engine,
-            placements: places.map { place in
-                var placement = place
+            placements: placements.map { member in
+                var placement = member
                 placement.replica = IDAllocators.take(&replica)
                 return placement
             }, state: .creating)

@@ -30,7 +30,8 @@ extension Controller {
         }
         let leads = report.role == .leader && report.state == .active
         // Older nodes would take the reminder for that of a group with a leader.
-        let isWitnessedOwner = report.role == .leaderless && level >= .quorumRollbackDetection
+        let isWitnessedOwner =
+            report.role == .leaderless && formatVersion >= .quorumRollbackDetection
         // Read before the update, which would copy the group's arrays if `group` were still in use.
         let leader = group.leader
         let isFirst = leader.term == .none && group.reports[index]?.lastIndex != LogIndex.none
@@ -56,7 +57,7 @@ extension Controller {
                 known.leader.term == report.term, known.isServing != report.isServing
             {
                 groups.update(report.group) { $0.isServing = report.isServing }
-                if report.isServing { noteService(of: report.group, now: now) }
+                if report.isServing { recordService(of: report.group, now: now) }
                 tables.wake(waitingFor: report.group)
                 wakeOperations(on: report.group)
             }
@@ -99,7 +100,7 @@ extension Controller {
     mutating func consider(
         _ id: GroupID, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing, let group = groups[id] else { return }
+        guard isActive, let group = groups[id] else { return }
         maybeStoreGroup(id, into: &effects)
         createReplicas(of: id, now: now)
         if !group.wantsLeader {
@@ -212,7 +213,7 @@ extension Controller {
                 group.former?.isPlanned = true
             }
         } else {
-            leaderTransfers.noteUnplanned(leader.group, now: now)
+            leaderTransfers.recordUnplanned(leader.group, now: now)
         }
         groups.install(leader, on: &nodes)
         rules.observe(.leaderChanged(leader.group), now: now)
@@ -245,7 +246,7 @@ extension Controller {
         let areAllKnown = group.record.placements.allSatisfy {
             nodes[$0.node].map { ($0.isLive && $0.hasReported) || $0.isGone } ?? false
         }
-        return areAllKnown || now - actingSince >= settings.takeOverGrace
+        return areAllKnown || now - activeSince >= settings.takeOverGrace
     }
 
     /// Whether later reports show another replica ahead of the nominee, which then cannot win,

@@ -22,7 +22,7 @@ extension Controller {
         }
         let load = report.priced(at: prices.price)
         let led = load.groups.filter { groups[$0.group]?.leader.node == node }
-        let owned = load.groups.filter { groups[$0.group]?.record.isLed == false }
+        let owned = load.groups.filter { groups[$0.group]?.record.isRaftGroup == false }
         let own = LoadReport(
             groups: led,
             shards: load.shards.filter { report in
@@ -54,7 +54,7 @@ extension Controller {
             }
             // Without a leader any owner may be told to restore it.
             guard let shard = shards[report.shard], let group = groups[shard.group],
-                group.record.isLed ? group.leader.node == node : shard.state == .creating,
+                group.record.isRaftGroup ? group.leader.node == node : shard.state == .creating,
                 shards.take(report)
             else { continue }
             touchMove(of: report.shard)
@@ -65,7 +65,7 @@ extension Controller {
     }
 
     private mutating func touchMove(of shard: ShardID) {
-        if !leftovers.former.isEmpty { leftovers.formerLookAt = .origin }
+        if !pendingDeletions.former.isEmpty { pendingDeletions.formerLookAt = .origin }
         guard let status = operations.working(on: shard), !status.isStoring else { return }
         operations.wake(status.record.id)
     }

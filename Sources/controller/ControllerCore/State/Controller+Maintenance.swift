@@ -142,13 +142,13 @@ extension Controller {
         _ id: GroupID, without node: NodeID, unreached: [NodeID]
     ) throws(DatabaseError) {
         guard let group = groups[id] else { return }
-        let places = group.record.placements
-        let others = places.indices.filter { places[$0].node != node }
+        let placements = group.record.placements
+        let others = placements.indices.filter { placements[$0].node != node }
         let ways = others.compactMap { remedy(for: $0, in: group, unreached: unreached) }
         guard others.count - ways.count < replicasNeeded(by: group) else { return }
         throw DatabaseError(
             .refused,
-            "group \(id) would have \(others.count - ways.count) of \(places.count) replicas left; "
+            "group \(id) would have \(others.count - ways.count) of \(placements.count) replicas left; "
                 + (ways.isEmpty
                     ? "drain the node instead: " + Shell.kvctl("node drain", name(node))
                     : "first " + ways.joined(separator: " and ")))
@@ -158,17 +158,17 @@ extension Controller {
     private func remedy(
         for index: Int, in group: GroupStatus, unreached: [NodeID]
     ) -> String? {
-        let place = group.record.placements[index]
-        let name = name(place.node)
-        if nodes[place.node]?.isInMaintenance == true {
+        let placement = group.record.placements[index]
+        let name = name(placement.node)
+        if nodes[placement.node]?.isInMaintenance == true {
             return "end the maintenance of \(name) with \(Self.endOfMaintenance(name))"
         }
-        guard let node = nodes[place.node], node.isLive, node.hasReported else {
+        guard let node = nodes[placement.node], node.isLive, node.hasReported else {
             return "bring back \(name)"
         }
-        if unreached.contains(place.node) { return "restore connectivity to \(name)" }
+        if unreached.contains(placement.node) { return "restore connectivity to \(name)" }
         switch group.reports[index]?.state {
-        case .active where isUpToDate(place.replica): return nil
+        case .active where isUpToDate(placement.replica): return nil
         case .failed: return "repair its replica on \(name), see kvctl doctor"
         case nil where group.createdMask & (1 << index) != 0:
             return "repair its lost replica on \(name), see kvctl doctor"
@@ -195,8 +195,8 @@ extension Controller {
             // A slow leader is better than one that is about to be stopped.
             let acceptsSlow =
                 node.isInMaintenance
-                && !group.record.placements.contains { place in
-                    nodes[place.node].map { $0.isFit(disk: place.disk) && !$0.isInMaintenance }
+                && !group.record.placements.contains { member in
+                    nodes[member.node].map { $0.isFit(disk: member.disk) && !$0.isInMaintenance }
                         == true
                 }
             var best: (rank: (Int, Int, Int), placement: Placement)?
@@ -204,7 +204,7 @@ extension Controller {
                 guard let to = nodes[placement.node],
                     to.isFit(disk: placement.disk)
                         || acceptsSlow && to.isLive
-                            && to.illness(onDisk: placement.disk)?.isFull != true,
+                            && to.degradation(onDisk: placement.disk)?.isFull != true,
                     !to.isInMaintenance,
                     let report = group.reports[index], report.role == .follower,
                     report.state == .active, report.lastIndex >= leading.commit,

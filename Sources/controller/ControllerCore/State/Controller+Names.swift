@@ -10,7 +10,7 @@ import ValueCore
 
 extension Controller {
     /// Whether the map shows tables being created, so that a name claim can be resolved.
-    var showsNewTables: Bool { level >= .loggedUpdates }
+    var showsNewTables: Bool { formatVersion >= .loggedUpdates }
 
     // MARK: Claims
 
@@ -20,7 +20,7 @@ extension Controller {
     ) {
         let table = procedure.table
         var named: [Table] = []
-        if table.name != Table.ofNames {
+        if table.name != Table.keyspace {
             if canClaim, table.database == nil { named = [table] }
         } else if !procedure.isDrop {
             named = tables.named.filter { $0.database == nil }
@@ -35,25 +35,25 @@ extension Controller {
             }
         }
         if let procedure = tables.procedures[table.id] {
-            pumpNames(procedure, now: now, into: &effects)
+            advanceNames(procedure, now: now, into: &effects)
         }
     }
 
     /// Whether the keyspace table exists, or is claiming the names of other tables now. At an
     /// earlier stage, it will find every existing table by itself.
     private var canClaim: Bool {
-        guard let id = tables.id(named: Table.ofNames) else { return false }
+        guard let id = tables.id(named: Table.keyspace) else { return false }
         guard let procedure = tables.procedures[id] else { return true }
         return procedure.phase == .naming || procedure.phase == .finishing
     }
 
     /// Sends the name commands that are due, and finishes the procedure when none is left.
-    mutating func pumpNames(
+    mutating func advanceNames(
         _ procedure: TableProcedure, now: Instant, into effects: inout ControllerEffects
     ) {
         let id = procedure.table.id
         // Without a keyspace table, there are no names to claim.
-        guard !procedure.names.isEmpty, tables.id(named: Table.ofNames) != nil else {
+        guard !procedure.names.isEmpty, tables.id(named: Table.keyspace) != nil else {
             return finish(procedure, into: &effects)
         }
         var underWay = procedure.names.count { $0.command != 0 && $0.sendAgainAt > now }
@@ -96,7 +96,7 @@ extension Controller {
 
     /// The shards that hold the name records. Scans all shards.
     private var homes: [Shard] {
-        guard let table = tables.id(named: Table.ofNames) else { return [] }
+        guard let table = tables.id(named: Table.keyspace) else { return [] }
         return shards.elements.filter { $0.table == table }
     }
 
@@ -105,7 +105,7 @@ extension Controller {
     /// Stops claiming the name of a dropped table. A new table of that name may claim it before the
     /// keyspace table exists, and would block this claim forever.
     mutating func claimNoMore(_ table: TableID) {
-        guard let names = tables.id(named: Table.ofNames) else { return }
+        guard let names = tables.id(named: Table.keyspace) else { return }
         tables.update(names) { $0.names.removeAll { $0.table == table } }
     }
 
@@ -117,7 +117,9 @@ extension Controller {
         if case .claim(let table, _) = action { stale = tables.claims.holder(ofNameOf: table) }
         RecordUpdate(action, gone: stale).encode(into: &update)
         var flags: OperationFlags = []
-        if case .claim(_, into: let shard) = action, shard != .none, level >= .hashConversion {
+        if case .claim(_, into: let shard) = action, shard != .none,
+            formatVersion >= .hashConversion
+        {
             flags = .keepsSequencer
         }
         var writer = ByteWriter()
@@ -138,7 +140,7 @@ extension Controller {
         let retryAt = now + settings.commandRetryDelay
         // A restored `_keys` may be from the other side of a swap.
         let isRepeated =
-            level >= .hashConversion && tables.procedures[id]?.operation != OperationID.none
+            formatVersion >= .hashConversion && tables.procedures[id]?.operation != OperationID.none
             && tables.claims.shouldRepeat(named, after: outcome.error)
         var refusal: DatabaseError?
         tables.update(id) { procedure in
@@ -165,7 +167,7 @@ extension Controller {
                         procedure.names[index].sendAgainAt = now + settings.commandTimeout * 5
                     }
                 }
-                operations.note(
+                operations.record(
                     "the name \(procedure.table.name) is taken: delete or rename the Redis key of "
                         + "that name, or stop this with: kvctl ops cancel \(procedure.operation)",
                     of: procedure.operation)
@@ -194,14 +196,14 @@ extension Controller {
                 "hashes are converted to tables only while there are fewer than "
                     + "\(settings.tablesMax / 2) tables; drop one first")
         }
-        guard let id = tables.id(named: Table.ofNames), tables.isActive(id),
+        guard let id = tables.id(named: Table.keyspace), tables.isActive(id),
             let names = tables[id], let home = home(of: name)
         else { return refuse(waiter, .tableNotFound, "there is no hash named \(name)") }
         var table = names
         table.id = IDAllocators.take(&ids.table)
         table.name = name
         table.state = .creating
-        table.isConvertedHash = level >= .hashConversion
+        table.isConvertedHash = formatVersion >= .hashConversion
         begin(table, on: [home.group], takesHash: true, waiter, into: &effects)
     }
 
@@ -210,7 +212,7 @@ extension Controller {
         if tables.isHidden(id) {
             refuse(waiter, .refused, "a table of this name is being restored; see: kvctl ops list")
         } else if tables.procedures[id] == nil {
-            outbox.answer(waiter.request, nil)
+            outbox.respond(waiter.request, nil)
         } else {
             tables.update(id) { $0.waiters.append(waiter) }
         }

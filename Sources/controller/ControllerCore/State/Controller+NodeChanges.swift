@@ -47,11 +47,11 @@ extension Controller {
         guard mode(of: .rebalance) != .off else {
             return "its replicas stay: the rule rebalance is off"
         }
-        let places = places(now: now)
+        let placer = places(now: now)
         for id in node.groups {
             guard let group = groups[id], let index = group.placementIndex(node: node.record.id)
             else { continue }
-            switch choose(id, replacing: group.record.placements[index], .share, in: places) {
+            switch choose(id, replacing: group.record.placements[index], .share, in: placer) {
             case .failure(let error): return "replicas stay there: \(error.message)"
             case .success(let plan) where plan.isSpare:
                 return "replicas stay there, because only spares could take over: "
@@ -68,7 +68,8 @@ extension Controller {
     ) throws(DatabaseError) {
         let node = try find(node: name)
         let id = node.record.id
-        let repair = level >= .spareReturn ? SpareReturn.repair(of: id, in: operations) : nil
+        let repair =
+            formatVersion >= .spareReturn ? SpareReturn.repair(of: id, in: operations) : nil
         // A script that returns a repaired node to the pool must not fail because the controller was faster.
         guard node.record.isSpare != isSpare || (isSpare && repair != nil) else {
             throw DatabaseError(
@@ -164,7 +165,7 @@ extension Controller {
         ]
         if let change = pendingAdmissions.remove(id) { transaction.changes.append(change) }
         if let change = cleanStops.remove(id) { transaction.changes.append(change) }
-        let left = leftovers.retired(on: id)
+        let left = pendingDeletions.retired(on: id)
         for replica in left {
             transaction.changes.append(.delete(key: StoreKey.retired(replica.replica)))
         }
@@ -203,12 +204,14 @@ extension Controller {
                     .reject(connection, DatabaseError(.fenced, "node \(id) was removed")))
             }
             if isSentAway { securityStored(now: stepTime, into: &effects) }
-            for replica in leftovers.retired(on: id) { leftovers.remove(replica.replica) }
+            for replica in pendingDeletions.retired(on: id) {
+                pendingDeletions.remove(replica.replica)
+            }
             peerComparison.forget(id)
             forgetLinks(of: id, now: now)
             outbox.publish(.nodeRemoved(id))
         }
-        if let request { outbox.answer(request, .success(.none)) }
+        if let request { outbox.respond(request, .success(.none)) }
     }
 
     private func checkEmpty(_ node: NodeStatus, _ wish: String) throws(DatabaseError) {
@@ -224,7 +227,7 @@ extension Controller {
             )
         }
         let id = node.record.id
-        guard !hasSubstitute(id) else {
+        guard !hasHintReplica(id) else {
             throw DatabaseError(
                 .refused,
                 "\(name) holds hints for other nodes and cannot \(wish); first: "

@@ -11,7 +11,7 @@ extension Controller {
         _ heartbeat: NodeHeartbeat, on connection: ConnectionID, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard isActing, let id = nodes.id(on: connection), id == heartbeat.node,
+        guard isActive, let id = nodes.id(on: connection), id == heartbeat.node,
             let node = nodes[id],
             node.incarnation == heartbeat.incarnation,
             heartbeat.sequence > node.sequence
@@ -36,7 +36,7 @@ extension Controller {
         let hasFailure =
             heartbeat.disks.contains { $0.state == .failed }
             || heartbeat.replicas.contains {
-                $0.state == .failed && leftovers.retired[$0.replica] == nil
+                $0.state == .failed && pendingDeletions.retired[$0.replica] == nil
             }
         nodes.update(id) { node in
             node.health = .up
@@ -75,14 +75,14 @@ extension Controller {
         if heartbeat.replicas.count != node.groups.count || isFirst {
             observeAbsent(heartbeat.replicas, node.groups, of: id, now: now, into: &effects)
         }
-        outbox.answer(heartbeatOf: id)
+        outbox.respond(heartbeatOf: id)
     }
 
     /// The node on this connection shuts down cleanly. That is no failure, and repair waits for its return.
-    mutating func noteShutdown(
+    mutating func recordShutdown(
         on connection: ConnectionID, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing, let id = nodes.id(on: connection) else { return }
+        guard isActive, let id = nodes.id(on: connection) else { return }
         excuse([id], now: now)
         let time = timerReading
         guard let change = cleanStops.start(id, at: time) else { return }
@@ -97,16 +97,16 @@ extension Controller {
         for node in nodes.elements where node.reporters.contains(connection) {
             nodes.update(node.record.id) { $0.reporters.removeAll { $0 == connection } }
         }
-        guard let id = nodes.disconnect(connection), isActing else { return }
-        noteFailure(of: id, now: now)
+        guard let id = nodes.disconnect(connection), isActive else { return }
+        recordFailure(of: id, now: now)
         suspect(id, because: "its connection broke", now: now, into: &effects)
     }
 
     mutating func observeUnreachable(
         _ id: NodeID, by reporter: ConnectionID, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing, let node = nodes[id], nodes.id(on: reporter) != id else { return }
-        noteUnreached(id, by: reporter, now: now)
+        guard isActive, let node = nodes[id], nodes.id(on: reporter) != id else { return }
+        recordUnreached(id, by: reporter, now: now)
         guard node.health == .up else {
             // For a node that never reconnected to this controller, this shows that it will not.
             if node.connection == nil {
@@ -165,7 +165,7 @@ extension Controller {
         guard let node = nodes[id], node.health == .up else { return }
         // A node that is heard here may be unreachable through the fault of those that report it.
         let isSilent = now - node.lastHeard > min(settings.heartbeatDue, settings.nodeSuspectAfter)
-        if isSilent, node.connection != nil { noteFailure(of: id, now: now) }
+        if isSilent, node.connection != nil { recordFailure(of: id, now: now) }
         nodes.update(id) { node in
             node.health = .suspect
             node.reporters = []
@@ -196,17 +196,17 @@ extension Controller {
     ) {
         guard let node = nodes[id] else { return }
         // The new process may register before the old connection is found broken.
-        if node.isLive { noteFailure(of: id, now: now) }
+        if node.isLive { recordFailure(of: id, now: now) }
         peerComparison.forget(id)
         forgetLinks(of: id, now: now)
         nodes.update(id) { node in
-            node.probation.noteRestart()
+            node.probation.recordRestart()
             node.vitals = nil
             node.blockedGroups = []
             node.delays = DelayHistory()
             node.sequence = 0
-            node.loopIllness = nil
-            node.diskIllnesses = []
+            node.loopDegradation = nil
+            node.diskDegradations = []
         }
         for group in node.groups {
             guard let status = groups[group], let index = status.placementIndex(node: id) else {

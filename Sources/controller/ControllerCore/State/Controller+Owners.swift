@@ -10,12 +10,12 @@ extension Controller {
     /// no requests until its replicas have logged theirs.
     private static let commandsMax = 1_024
 
-    mutating func tellOwners(now: Instant) {
+    mutating func notifyOwners(now: Instant) {
         // For look-up only.
         var underWay: [NodeID: Int] = [:]
         for id in owners.restless.elements {
             guard let status = owners[id], let shard = shards[id],
-                let table = tables[shard.table], let terms = table.quorum
+                let table = tables[shard.table], let policy = table.quorum
             else {
                 owners.rest(id)
                 continue
@@ -23,7 +23,8 @@ extension Controller {
             var there: [(member: OwnerStatus.Member, node: NodeID)] = []
             var (isComing, isAway) = (false, false)
             for member in status.members where !member.isSettled {
-                guard let group = groups[status.group], let place = group.place(of: member.replica)
+                guard let group = groups[status.group],
+                    let placement = group.place(of: member.replica)
                 else {
                     // It was replaced, and is deleted as a whole.
                     owners.settle(member.replica, of: id)
@@ -31,8 +32,8 @@ extension Controller {
                 }
                 if !group.isCreated(member.replica) {
                     isComing = true
-                } else if let node = nodes[place.node], node.isLive, node.hasReported {
-                    there.append((member, place.node))
+                } else if let node = nodes[placement.node], node.isLive, node.hasReported {
+                    there.append((member, placement.node))
                 } else {
                     isAway = true
                 }
@@ -57,7 +58,7 @@ extension Controller {
                     status.isDropped
                         ? .dropShard(shard)
                         : .hold(
-                            shard, table.partitioning, member.replica, status.placement, terms,
+                            shard, table.partitioning, member.replica, status.placement, policy,
                             isFirst: status.record.firsts.contains(member.replica)),
                     .owner(id, member.replica))
                 let again = now + settings.commandTimeout
@@ -112,10 +113,10 @@ extension Controller {
             guard let group else { return nil }
             let placement = QuorumPlacement(
                 epoch: epoch, owners: group.group.placements.map(\.replica),
-                substitutes: group.substitutes)
+                hintReplicas: group.hintReplicas)
             return OwnerRecord(
                 shard: shard.id, placement: placement,
-                firsts: placement.owners + placement.substitutes)
+                firsts: placement.owners + placement.hintReplicas)
         }
     }
 
@@ -128,7 +129,7 @@ extension Controller {
 
     /// Advances the creation or drop of a quorum table. It exists once its shards serve reads and
     /// writes, and is gone once no replica has them.
-    mutating func pumpOwners(
+    mutating func advanceOwners(
         _ procedure: TableProcedure, now: Instant, into effects: inout ControllerEffects
     ) {
         let waiting = procedure.pending.filter { pending in
@@ -144,9 +145,9 @@ extension Controller {
     /// Whether every available replica has the first placement, and these suffice to copy to the
     /// others. Writes that need more wait for repair, which begins once the table exists.
     func isReady(_ status: OwnerStatus, _ table: Table) -> Bool {
-        guard let terms = table.quorum, groups[status.group] != nil else { return false }
+        guard let policy = table.quorum, groups[status.group] != nil else { return false }
         let settled = status.settled
-        let needed = terms.among(status.placement.owners.count)
+        let needed = policy.among(status.placement.owners.count)
         return !isSomebodyLate(status)
             && status.placement.owners.count(where: settled.contains) >= needed.reads
     }

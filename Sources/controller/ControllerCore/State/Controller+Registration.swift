@@ -8,7 +8,7 @@ extension Controller {
         _ connection: ConnectionID, _ request: NodeRegistration, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard isActing else { return effects.append(.reject(connection, notActing)) }
+        guard isActive else { return effects.append(.reject(connection, notActing)) }
         let registration = placed(request)
         if let objection = objection(to: registration, now: now) ?? wrongFamily(of: request) {
             effects.append(.reject(connection, objection))
@@ -17,7 +17,7 @@ extension Controller {
         nodes.forgetRefusal(of: registration.name)
         var admission = Admission(
             connection: connection, incarnation: registration.incarnation,
-            version: registration.version, levels: registration.levels,
+            version: registration.version, formatVersions: registration.formatVersions,
             record: Node(
                 id: registration.node, name: registration.name,
                 rpcAddress: registration.rpcAddress, adminAddress: registration.adminAddress,
@@ -110,7 +110,7 @@ extension Controller {
             node: admission.record.name, id: id, address: admission.record.rpcAddress,
             isNew: admission.isNew)
         let text =
-            event.text(at: level) + (admission.record.isSpare ? " as a spare" : "")
+            event.text(at: formatVersion) + (admission.record.isSpare ? " as a spare" : "")
             + (before.version.isEmpty || before.version == admission.version
                 ? "" : "; it runs \(admission.version) now, was \(before.version)")
         // After a change of controllers all of them come: that is news only of those that were lost.
@@ -183,11 +183,11 @@ extension Controller {
                 "the zone and the addresses of a node can have at most "
                     + "\(Limits.nodeTextBytesMax) bytes, not \(text.utf8.count)")
         }
-        guard registration.levels.highest >= rise.admitted.rawValue else {
+        guard registration.formatVersions.highest >= formatUpgrade.admitted.rawValue else {
             return DatabaseError(
                 .refused,
-                "\(name) supports format versions up to \(registration.levels.highest), but this "
-                    + "cluster is at format version \(rise.admitted.rawValue): install a newer "
+                "\(name) supports format versions up to \(registration.formatVersions.highest), but this "
+                    + "cluster is at format version \(formatUpgrade.admitted.rawValue): install a newer "
                     + "version for it")
         }
         if registration.cluster != 0, registration.cluster != cluster {
@@ -244,7 +244,8 @@ extension Controller {
             let readmission = holder.map {
                 Readmission(
                     returning: registration,
-                    bringsData: !known.groups.isEmpty || hasSubstitute(known.record.id), holder: $0,
+                    bringsData: !known.groups.isEmpty || hasHintReplica(known.record.id),
+                    holder: $0,
                     isHolderRunning: isHeard($0, now: now),
                     isHolderIndispensable: isIndispensable($0))
             }
@@ -263,13 +264,14 @@ extension Controller {
 
     /// Whether the node may store something that the cluster has nowhere else.
     func holdsData(_ node: NodeStatus) -> Bool {
-        !node.groups.isEmpty || hasSubstitute(node.record.id)
-            || leftovers.retired(on: node.record.id).contains { $0.end != nil }
+        !node.groups.isEmpty || hasHintReplica(node.record.id)
+            || pendingDeletions.retired(on: node.record.id).contains { $0.end != nil }
     }
 
     private func isIndispensable(_ node: NodeStatus) -> Bool {
-        node.groups.compactMap { groups[$0]?.record.placements }.contains { places in
-            places.count { $0.node != node.record.id && nodes[$0.node]?.isLive == true } <= places
+        node.groups.compactMap { groups[$0]?.record.placements }.contains { placements in
+            placements.count { $0.node != node.record.id && nodes[$0.node]?.isLive == true }
+                <= placements
                 .count / 2
         }
     }

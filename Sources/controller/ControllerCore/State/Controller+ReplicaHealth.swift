@@ -79,7 +79,7 @@ extension Controller {
         let record = status.record
         if operations.isHeldBack(record) { return true }
         if record.kind.bringsReplica {
-            guard let group = groups[record.group], !group.record.isLed else {
+            guard let group = groups[record.group], !group.record.isRaftGroup else {
                 return leaderView(of: record) == nil || nodes[record.new.node]?.health == .down
             }
             return !serves(group)

@@ -18,14 +18,15 @@ extension Controller {
     func bytesToCopy(of id: GroupID) -> UInt64 {
         guard let group = groups[id], !shards.isCounted(id) else { return bytes(of: id) }
         let parts = group.record.placements.indices.compactMap { index -> UInt64? in
-            let place = group.record.placements[index]
-            guard let node = nodes[place.node], node.isLive, Int(place.disk) < node.disks.count,
-                group.reports[index]?.state == .active, isUpToDate(place.replica)
+            let placement = group.record.placements[index]
+            guard let node = nodes[placement.node], node.isLive,
+                Int(placement.disk) < node.disks.count,
+                group.reports[index]?.state == .active, isUpToDate(placement.replica)
             else { return nil }
-            let data = node.disks[Int(place.disk)].dataBytes
+            let data = node.disks[Int(placement.disk)].dataBytes
             let there = node.groups.filter { other in
                 groups[other]?.record.placements.contains {
-                    $0.node == place.node && $0.disk == place.disk
+                    $0.node == placement.node && $0.disk == placement.disk
                 } ?? false
             }
             let counted = there.reduce(0) { $0 + shards.bytes(in: $1) }
@@ -46,9 +47,11 @@ extension Controller {
 
     /// Reports the bytes that groups hold of shards which other groups own.
     private func addUpFormer(_ take: (GroupID, UInt64) -> Void) {
-        for status in leftovers.former.elements { take(status.record.group, status.record.bytes) }
+        for status in pendingDeletions.former.elements {
+            take(status.record.group, status.record.bytes)
+        }
         for status in operations.open {
-            guard leftovers.former[status.record.id] == nil, status.hasBegun,
+            guard pendingDeletions.former[status.record.id] == nil, status.hasBegun,
                 let work = status.record.work, !work.isHandover,
                 let shard = shards[work.moving], let group = secondHolder(of: shard, work)
             else { continue }
@@ -59,7 +62,7 @@ extension Controller {
     /// The group that a moving shard is leaving, or is being rolled back to.
     private func secondHolder(of shard: Shard, _ work: ShardWork) -> GroupID? {
         if shard.group == work.target { return work.source }
-        return work.isTurned ? work.target : nil
+        return work.isReversed ? work.target : nil
     }
 
     /// Records a size that a leader measured, unless the shard has changed since.

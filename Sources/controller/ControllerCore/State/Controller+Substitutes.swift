@@ -5,26 +5,26 @@ import QuorumCore
 import ShardCore
 
 extension Controller {
-    mutating func changeSubstitutes(
+    mutating func changeHintReplicas(
         of id: GroupID, _ change: HintedHandoffRule.Change, because reason: String,
         into effects: inout ControllerEffects
     ) {
         guard var next = groups[id]?.current else { return }
         switch change {
-        case .add(var place):
-            place.replica = IDAllocators.take(&ids.replica)
+        case .add(var placement):
+            placement.replica = IDAllocators.take(&ids.replica)
             // Not `next.place`: it has yet to be created.
-            next.others.append(place)
+            next.others.append(placement)
             store(next, without: nil, reason, now: now, into: &effects)
-        case .remove(let place):
-            next.place(next.group.placements, others: next.others.filter { $0 != place })
-            store(next, without: place, reason, now: now, into: &effects)
+        case .remove(let placement):
+            next.place(next.group.placements, others: next.others.filter { $0 != placement })
+            store(next, without: placement, reason, now: now, into: &effects)
         case .updateShards: store(next, without: nil, nil, now: now, into: &effects)
         }
     }
 
     /// Whether a node has a hint replica, which may keep writes for other replicas.
-    public func hasSubstitute(_ node: NodeID) -> Bool {
+    public func hasHintReplica(_ node: NodeID) -> Bool {
         groups.elements.contains { group in group.stored.others.contains { $0.node == node } }
     }
 
@@ -41,29 +41,29 @@ extension Controller {
         transaction.put(next)
         for owners in late { transaction.put(owners) }
         transaction.put(ids)
-        let retired = old.map { place in
+        let retired = old.map { placement in
             RetiredReplica(
-                group: id, replica: place.replica, node: place.node,
+                group: id, replica: placement.replica, node: placement.node,
                 reason: "group \(id) no longer needs this hint store")
         }
         if let retired {
             transaction.put(StoreKey.retired(retired.replica)) { retired.encode(into: &$0) }
         }
-        if let reason, let place = old ?? next.others.last {
+        if let reason, let placement = old ?? next.others.last {
             decide(
-                "\(name(place.node)) \(reason) in group \(id)", event: .plain(.hintedHandoff),
-                nodes: [place.node], group: id,
+                "\(name(placement.node)) \(reason) in group \(id)", event: .plain(.hintedHandoff),
+                nodes: [placement.node], group: id,
                 now: now, into: &effects)
         }
         groups.update(id) { $0.isStoring = true }
-        store(transaction, then: .substitutes(next, late, retired), into: &effects)
+        store(transaction, then: .hintReplicas(next, late, retired), into: &effects)
     }
 
     /// Returns updated records for the shards whose hint replicas differ from the group's.
     func lateShards(of group: GroupRecord) -> [OwnerRecord] {
-        let wanted = group.substitutes
+        let wanted = group.hintReplicas
         return owners.of(group.group.id).filter {
-            $0.placement.isSettled && $0.placement.substitutes != wanted
+            $0.placement.isSettled && $0.placement.hintReplicas != wanted
         }.map { $0.record.with($0.placement.substituting(wanted)) }
     }
 }

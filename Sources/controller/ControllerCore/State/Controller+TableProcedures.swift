@@ -29,7 +29,7 @@ extension Controller {
                 }
             }
             outbox.publish(.table(procedure.table))
-            for waiter in procedure.waiters { outbox.answer(waiter.request, nil) }
+            for waiter in procedure.waiters { outbox.respond(waiter.request, nil) }
             tables.end(procedure)
             effects.append(
                 .decided(
@@ -99,12 +99,12 @@ extension Controller {
     }
 
     /// Sends the commands that are due and finishes the procedure when none is left.
-    mutating func pump(_ id: TableID, now: Instant, into effects: inout ControllerEffects) {
+    mutating func advance(_ id: TableID, now: Instant, into effects: inout ControllerEffects) {
         guard let procedure = tables.procedures[id], procedure.phase.isTelling else { return }
         defer { if procedure.isDrop { endLingering(id, now: now, into: &effects) } }
-        if procedure.phase == .naming { return pumpNames(procedure, now: now, into: &effects) }
+        if procedure.phase == .naming { return advanceNames(procedure, now: now, into: &effects) }
         if procedure.table.quorum != nil {
-            return pumpOwners(procedure, now: now, into: &effects)
+            return advanceOwners(procedure, now: now, into: &effects)
         }
         if procedure.pending.isEmpty { return beginNaming(procedure, now: now, into: &effects) }
         // This runs after each outcome, when mostly all other commands are under way.

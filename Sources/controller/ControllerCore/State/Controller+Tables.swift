@@ -10,7 +10,7 @@ extension Controller {
         _ request: RequestID, _ body: TableRequest, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard isActing else { return outbox.answer(request, notActing) }
+        guard isActive else { return outbox.respond(request, notActing) }
         let waiter = TableProcedure.Waiter(
             request: request, deadline: now + settings.requestDeadline)
         switch body {
@@ -18,14 +18,14 @@ extension Controller {
         case .drop(let name): drop(waiter, name, into: &effects)
         case .grow(let name): grow(waiter, name, into: &effects)
         // What was acknowledged to anyone was published before this answer goes out.
-        case .confirmMap where tables.lingering.isEmpty: outbox.answer(request, nil)
+        case .confirmMap where tables.lingering.isEmpty: outbox.respond(request, nil)
         case .confirmMap: followLingering(waiter, body)
         case .number: issueNumber(request, into: &effects)
-        case .flush where level < .databases:
-            outbox.answer(request, TableRules.lacksDatabases(at: level))
+        case .flush where formatVersion < .databases:
+            outbox.respond(request, TableRules.lacksDatabases(at: formatVersion))
         case .flush(let database):
             guard let id = tables.id(named: database.tableName), tables.isActive(id) else {
-                return outbox.answer(request, nil)
+                return outbox.respond(request, nil)
             }
             flushes.begin(
                 request, of: id, shards.elements.filter { $0.table == id }, now: now, &outbox)
@@ -55,9 +55,9 @@ extension Controller {
         else { return }
         if let objection = TableRules.objection(
             to: request, splitBytesMax: settings.splitBytesMax,
-            recordBytesMax: settings.recordBytesMax, at: level)
+            recordBytesMax: settings.recordBytesMax, at: formatVersion)
         {
-            return outbox.answer(waiter.request, objection)
+            return outbox.respond(waiter.request, objection)
         }
         if let id = tables.id(named: name) {
             return ifMissing
@@ -77,14 +77,14 @@ extension Controller {
             id: .none, name: name, partitioning: partitioning, engine: engine,
             replicas: UInt8(count), state: .creating, acks: acks)
         do throws(DatabaseError) {
-            table.quorum = try quorum?.terms(copies: count)
+            table.quorum = try quorum?.policy(copies: count)
         } catch {
-            return outbox.answer(waiter.request, error)
+            return outbox.respond(waiter.request, error)
         }
         var newGroups: [GroupRecord] = []
         var eligible = takers(of: GroupKind(table))
         if eligible.isEmpty {
-            let isStarting = now - actingSince < settings.takeOverGrace * 2
+            let isStarting = now - activeSince < settings.takeOverGrace * 2
             if isStarting, awaitsNodes(now: now), tables.parked.count < settings.requestsWaitingMax
             {
                 return tables.park(waiter, request)
@@ -98,7 +98,7 @@ extension Controller {
                 if isStarting, tables.parked.count < settings.requestsWaitingMax {
                     tables.park(waiter, request)
                 } else {
-                    outbox.answer(waiter.request, error)
+                    outbox.respond(waiter.request, error)
                 }
                 return
             }
@@ -110,8 +110,8 @@ extension Controller {
 
     /// Issues a number that no node has and that no other process will get.
     private mutating func issueNumber(_ request: RequestID, into effects: inout ControllerEffects) {
-        guard level >= .quorumTables else {
-            return outbox.answer(request, TableRules.formatVersionTooLow(level))
+        guard formatVersion >= .quorumTables else {
+            return outbox.respond(request, TableRules.formatVersionTooLow(formatVersion))
         }
         let number: NodeID = IDAllocators.take(&ids.node)
         var transaction = MetadataTransaction()
@@ -125,7 +125,7 @@ extension Controller {
     func takers(of kind: GroupKind) -> [GroupID] {
         let hoped = groups.ids(of: kind).filter { id in
             !isGivenUp(id)
-                && (kind.isLed
+                && (kind.isRaftGroup
                     || operations.working(on: id) == nil && groups[id]?.lacking ?? 0 == 0)
         }
         let able = hoped.filter { !hasLostMajority($0) }
@@ -143,7 +143,7 @@ extension Controller {
             created = try newShards(
                 of: table, TableRules.ranges(of: table.partitioning, splits: splits), on: eligible)
         } catch {
-            return outbox.answer(waiter.request, error)
+            return outbox.respond(waiter.request, error)
         }
         var transaction = MetadataTransaction()
         for record in newGroups { transaction.put(record) }
@@ -176,7 +176,7 @@ extension Controller {
         case .hash:
             assignment = ShardPlanner.assign(virtualRanges: ranges.count, groups: eligible)
         }
-        if let objection = lackOfRoom(for: ranges, on: assignment) { throw objection }
+        if let objection = lackOfSpace(for: ranges, on: assignment) { throw objection }
         return zip(ranges, assignment).map { range, group in
             let shard = Shard(
                 id: IDAllocators.take(&ids.shard), table: table.id, range: range, group: group,
@@ -187,7 +187,7 @@ extension Controller {
     }
 
     /// Why the groups cannot hold these shards besides those that they have, or nil.
-    func lackOfRoom(for ranges: [KeyRange], on assignment: [GroupID]) -> DatabaseError? {
+    func lackOfSpace(for ranges: [KeyRange], on assignment: [GroupID]) -> DatabaseError? {
         func bytes(_ range: KeyRange) -> Int { range.byteCount + 80 }
         // Both for look-up only.
         var counts: [GroupID: Int] = [:]
@@ -225,7 +225,7 @@ extension Controller {
     }
 
     mutating func refuse(_ waiter: TableProcedure.Waiter, _ code: ErrorCode, _ message: String) {
-        outbox.answer(waiter.request, DatabaseError(code, message))
+        outbox.respond(waiter.request, DatabaseError(code, message))
     }
 
     private mutating func drop(
@@ -234,7 +234,7 @@ extension Controller {
         guard let id = tables.id(named: name) else {
             let refusal = DatabaseError(.tableNotFound, "there is no table named \(name)")
             guard let leaving = tables.lingering.table(named: name) else {
-                return outbox.answer(waiter.request, refusal)
+                return outbox.respond(waiter.request, refusal)
             }
             // Clients still find it, and would write to it after this answer.
             var waiter = waiter
@@ -244,7 +244,7 @@ extension Controller {
         guard let procedure = tables.procedures[id] else {
             guard let table = tables[id] else { return }
             if let running = operations.working(on: id), !running.permitsDrop {
-                return outbox.answer(waiter.request, isWorkedOn("table \(name)", running))
+                return outbox.respond(waiter.request, isWorkedOn("table \(name)", running))
             }
             return beginDrop(
                 table, shards: shards.elements.filter { $0.table == id }, [waiter], into: &effects)
@@ -315,11 +315,11 @@ extension Controller {
             ? home(of: procedure.table.name).map { !hasLostMajority($0.group) } ?? false
             : procedure.pending.contains { mayBeServed($0.shard, now: now) }
         guard now >= until || !isWaitedFor else { return }
-        for waiter in procedure.dropWaiters { outbox.answer(waiter.request, waiter.refusal) }
+        for waiter in procedure.dropWaiters { outbox.respond(waiter.request, waiter.refusal) }
         tables.update(id) { $0.dropWaiters = [] }
         for (waiter, request) in tables.lingering.remove(id) {
             if request == .confirmMap {
-                outbox.answer(waiter.request, nil)
+                outbox.respond(waiter.request, nil)
             } else {
                 create(waiter, request, now: now, into: &effects)
             }
@@ -329,10 +329,10 @@ extension Controller {
     /// Whether a shard whose removal is unconfirmed may still be served. Down nodes do not count.
     private func mayBeServed(_ shard: Shard, now: Instant) -> Bool {
         guard let group = groups[shard.group] else { return false }
-        if group.record.isLed { return !hasLostMajority(shard.group) }
+        if group.record.isRaftGroup { return !hasLostMajority(shard.group) }
         guard let status = owners[shard.id], status.members.contains(where: { !$0.isSettled })
         else { return false }
-        return now - actingSince < settings.takeOverGrace || isSomebodyLate(status)
+        return now - activeSince < settings.takeOverGrace || isSomebodyLate(status)
     }
 
     mutating func retryParked(now: Instant, into effects: inout ControllerEffects) {

@@ -23,7 +23,7 @@ public struct GroupBackup: Sendable {
     /// When the node received the assignment.
     var since = Instant.origin
     /// Nil until the node has reported on this assignment.
-    public internal(set) var report: DutyReport?
+    public internal(set) var report: UploadReport?
     /// When the report arrived, and since when the lag has been too high, if it is.
     var reportedAt = Instant.origin
     var lateSince: Instant?
@@ -134,7 +134,7 @@ public struct DataBackup: RecordOwner, Sendable {
 
     /// Records a node's upload report, adopting an assignment that an earlier controller made.
     mutating func observe(
-        _ report: DutyReport, from node: NodeID, lagMax: Nanoseconds, now: Instant
+        _ report: UploadReport, from node: NodeID, lagMax: Nanoseconds, now: Instant
     ) {
         add(report.group, now: now)
         records.update(report.group) { backup in
@@ -166,9 +166,9 @@ public struct DataBackup: RecordOwner, Sendable {
         }
     }
 
-    func duties(of node: NodeID) -> [BackupDuty] {
+    func assignments(of node: NodeID) -> [UploadAssignment] {
         elements.filter { $0.node == node }.map {
-            BackupDuty(
+            UploadAssignment(
                 group: $0.group, number: $0.number, stored: $0.stored, storedTerm: $0.storedTerm)
         }
     }

@@ -54,7 +54,7 @@ struct DatabaseFlushes: Sendable {
         _ outbox: inout Outbox
     ) {
         guard flushes.count < Self.countMax else {
-            return outbox.answer(
+            return outbox.respond(
                 request, DatabaseError(.overloaded, "too many flushes are in progress"))
         }
         flushes.append(
@@ -75,10 +75,10 @@ struct DatabaseFlushes: Sendable {
         for readiness in shards {
             switch readiness {
             case .ready(let leader, let action): commands.append((leader, action))
-            case .moving: return noteWait(forMove: true, of: flushes[index].table)
-            case .leaderless: return noteWait(forMove: false, of: flushes[index].table)
+            case .moving: return recordWait(forMove: true, of: flushes[index].table)
+            case .leaderless: return recordWait(forMove: false, of: flushes[index].table)
             case .replaced:
-                noteWait(forMove: true, of: flushes[index].table)
+                recordWait(forMove: true, of: flushes[index].table)
                 return end(index, flushes[index].failure, &outbox)
             }
         }
@@ -119,7 +119,7 @@ struct DatabaseFlushes: Sendable {
         }
     }
 
-    private mutating func noteWait(forMove: Bool, of table: TableID) {
+    private mutating func recordWait(forMove: Bool, of table: TableID) {
         for index in flushes.indices where flushes[index].table == table {
             flushes[index].obstacle = forMove ? Self.moving : Self.unavailable
             if forMove { flushes[index].hasWaitedForMove = true }
@@ -129,7 +129,7 @@ struct DatabaseFlushes: Sendable {
     private mutating func end(_ index: Int, _ error: DatabaseError?, _ outbox: inout Outbox) {
         let flush = flushes.remove(at: index)
         for command in flush.sent.keys { outbox.forget(command) }
-        outbox.answer(flush.request, error)
+        outbox.respond(flush.request, error)
         isDue = !flushes.isEmpty
     }
 }

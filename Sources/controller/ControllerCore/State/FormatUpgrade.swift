@@ -20,7 +20,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         /// Empty for the first release.
         public var version: String
         /// The supported format versions, or nil if this controller has not heard from it.
-        public var levels: FormatVersionRange?
+        public var formatVersions: FormatVersionRange?
         public var isUp: Bool
         /// The finalization for which its disks are marked. Nil for a daemon without storage.
         public var marked: UInt64?
@@ -29,13 +29,14 @@ public struct FormatUpgrade: Hashable, Sendable {
         public var isIrreplaceable: Bool
 
         public init(
-            kind: Kind, name: String, version: String, levels: FormatVersionRange?, isUp: Bool,
+            kind: Kind, name: String, version: String, formatVersions: FormatVersionRange?,
+            isUp: Bool,
             marked: UInt64?, replicas: Int = 0, isIrreplaceable: Bool = false
         ) {
             self.kind = kind
             self.name = name
             self.version = version
-            self.levels = levels
+            self.formatVersions = formatVersions
             self.isUp = isUp
             self.marked = marked
             self.replicas = replicas
@@ -62,11 +63,11 @@ public struct FormatUpgrade: Hashable, Sendable {
     public enum Phase: String, Sendable { case mixed, waiting, held, closing, done }
 
     /// The finalized format version.
-    public private(set) var level = FormatVersion.first
+    public private(set) var formatVersion = FormatVersion.first
     private var watch: Watch?
     public private(set) var closing: Closing?
 
-    public init(level: FormatVersion = .first) { self.level = level }
+    public init(formatVersion: FormatVersion = .first) { self.formatVersion = formatVersion }
 
     /// Since when all daemons have continuously supported the next version, in wall-clock
     /// milliseconds since 1970. Nil if no waiting period is running.
@@ -76,10 +77,10 @@ public struct FormatUpgrade: Hashable, Sendable {
     public var isFounding: Bool { watch != nil && since == nil }
 
     /// The next format version, if this program supports one.
-    public var target: FormatVersion? { FormatVersion(rawValue: level.rawValue + 1) }
+    public var target: FormatVersion? { FormatVersion(rawValue: formatVersion.rawValue + 1) }
 
     /// The format version that a daemon must support to be admitted.
-    public var admitted: FormatVersion { closing == nil ? level : target ?? level }
+    public var admitted: FormatVersion { closing == nil ? formatVersion : target ?? formatVersion }
 
     public func phase(isHeld: Bool) -> Phase {
         if target == nil { return .done }
@@ -100,7 +101,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         // Routers keep nothing: one that comes back is admitted or not.
         if daemon.kind == .router { return nil }
         guard daemon.isUp else { return wayOut(of: daemon) }
-        guard daemon.levels != nil else { return "has not responded yet" }
+        guard daemon.formatVersions != nil else { return "has not responded yet" }
         guard let closing, let marked = daemon.marked, marked != closing.number else { return nil }
         return "is updating the format version on its disks"
     }
@@ -119,8 +120,8 @@ public struct FormatUpgrade: Hashable, Sendable {
     }
 
     private func isOld(_ daemon: Daemon) -> Bool {
-        guard let target, let levels = daemon.levels else { return false }
-        return levels.highest < target.rawValue
+        guard let target, let formatVersions = daemon.formatVersions else { return false }
+        return formatVersions.highest < target.rawValue
     }
 
     // MARK: Steps
@@ -133,11 +134,12 @@ public struct FormatUpgrade: Hashable, Sendable {
         revision: Revision, term: Term
     ) -> FormatUpgrade {
         // Restored metadata may predate an upgrade; nodes report the format version they write.
-        let written = daemons.compactMap { $0.kind == .node ? $0.levels?.lowest : nil }.max()
-        if let written = written.flatMap({ FormatVersion(rawValue: $0) }), written > level {
-            return FormatUpgrade(level: written)
+        let written = daemons.compactMap { $0.kind == .node ? $0.formatVersions?.lowest : nil }
+            .max()
+        if let written = written.flatMap({ FormatVersion(rawValue: $0) }), written > formatVersion {
+            return FormatUpgrade(formatVersion: written)
         }
-        guard let target, !isHeld else { return FormatUpgrade(level: level) }
+        guard let target, !isHeld else { return FormatUpgrade(formatVersion: formatVersion) }
         let isBlocked = daemons.contains { obstacle($0) != nil }
         if closing != nil { return isBlocked ? self : risen(to: target) }
         var next = self
@@ -154,9 +156,9 @@ public struct FormatUpgrade: Hashable, Sendable {
     }
 
     /// A new cluster continues to the next format version without waiting.
-    private func risen(to level: FormatVersion) -> FormatUpgrade {
-        var next = FormatUpgrade(level: level)
-        if since == nil, level < .highest { next.watch = watch }
+    private func risen(to formatVersion: FormatVersion) -> FormatUpgrade {
+        var next = FormatUpgrade(formatVersion: formatVersion)
+        if since == nil, formatVersion < .highest { next.watch = watch }
         return next
     }
 
@@ -190,7 +192,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         guard target != nil else {
             throw DatabaseError(
                 .refused,
-                "the cluster is at format version \(level.rawValue), the latest that this "
+                "the cluster is at format version \(formatVersion.rawValue), the latest that this "
                     + "controller supports")
         }
         guard !isHeld else {
@@ -245,7 +247,7 @@ public struct FormatUpgrade: Hashable, Sendable {
 
     /// Reads the state from a copy of the metadata.
     public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
-        for key in [StoreKey.level, Self.sinceKey, Self.closingKey] {
+        for key in [StoreKey.formatVersion, Self.sinceKey, Self.closingKey] {
             if let value = value(key) { _ = try take(key, value) }
         }
     }
@@ -253,8 +255,8 @@ public struct FormatUpgrade: Hashable, Sendable {
     /// Reads one record. Returns false if the key does not belong to the upgrade.
     mutating func take(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         switch key {
-        case StoreKey.level:
-            level = try FormatVersionMarker(value).known(in: "the metadata")
+        case StoreKey.formatVersion:
+            formatVersion = try FormatVersionMarker(value).known(in: "the metadata")
         case Self.sinceKey:
             let numbers = String(decoding: value, as: UTF8.self).split(separator: ",")
                 .compactMap { UInt64($0) }
@@ -279,9 +281,9 @@ public struct FormatUpgrade: Hashable, Sendable {
             return .put(key: key, value: Bytes(text.utf8), lease: .none)
         }
         var changes: [MetadataChange] = []
-        if next.level != level {
-            let mark = FormatVersionMarker(level: next.level.rawValue, version: version)
-            changes.append(.put(key: StoreKey.level, value: mark.encode(), lease: .none))
+        if next.formatVersion != formatVersion {
+            let mark = FormatVersionMarker(level: next.formatVersion.rawValue, version: version)
+            changes.append(.put(key: StoreKey.formatVersion, value: mark.encode(), lease: .none))
         }
         if next.watch != watch {
             let text = next.watch.map { "\($0.since ?? 0),\($0.term.rawValue)" }

@@ -5,18 +5,18 @@ import ShardCore
 struct GroupKind: Hashable, Sendable {
     var engine: EngineKind
     var replicas: Int
-    var isLed = true
+    var isRaftGroup = true
 }
 
 extension GroupKind {
     init(_ table: Table) {
         self.init(
-            engine: table.engine, replicas: Int(table.replicas), isLed: table.quorum == nil)
+            engine: table.engine, replicas: Int(table.replicas), isRaftGroup: table.quorum == nil)
     }
 }
 
 extension GroupRecord {
     var kind: GroupKind {
-        GroupKind(engine: group.engine, replicas: Int(wanted), isLed: group.isLed)
+        GroupKind(engine: group.engine, replicas: Int(wanted), isRaftGroup: group.isRaftGroup)
     }
 }

@@ -54,8 +54,8 @@ public struct GroupStatus: Sendable {
         let count = record.group.placements.count
         reports = Array(repeating: nil, count: count)
         reportedAt = Array(repeating: .origin, count: count)
-        createAgainAt = Array(repeating: .origin, count: record.places.count)
-        createCommands = Array(repeating: 0, count: record.places.count)
+        createAgainAt = Array(repeating: .origin, count: record.members.count)
+        createCommands = Array(repeating: 0, count: record.members.count)
         createdMask = record.createdMask
         leader = GroupLeader(group: record.group.id, term: .none, node: .none)
     }
@@ -72,7 +72,7 @@ public struct GroupStatus: Sendable {
     public var lacking: Int { max(0, wanted - record.placements.count) }
 
     public var hasLeader: Bool { leader.node != .none }
-    var wantsLeader: Bool { record.isLed && !hasLeader }
+    var wantsLeader: Bool { record.isRaftGroup && !hasLeader }
     /// Whether the group needs no leader, replicas or activation.
     var isSettled: Bool { !wantsLeader && record.state == .active && stored.isComplete }
 
@@ -101,8 +101,8 @@ public struct GroupStatus: Sendable {
     }
 
     /// The placements of the hint replicas, which keep writes for unavailable owners.
-    public var substitutes: [Placement] {
-        stored.others.filter { stored.substitutes.contains($0.replica) }
+    public var hintReplicas: [Placement] {
+        stored.others.filter { stored.hintReplicas.contains($0.replica) }
     }
 
     /// The joining owners and hint replicas that were created, even if that is not stored yet.
@@ -110,11 +110,11 @@ public struct GroupStatus: Sendable {
 
     /// Finds any replica of the group, whether or not it is an owner.
     public func place(of replica: ReplicaID) -> Placement? {
-        stored.places.first { $0.replica == replica }
+        stored.members.first { $0.replica == replica }
     }
 
     func isCreated(_ replica: ReplicaID) -> Bool {
-        stored.places.firstIndex { $0.replica == replica }.map { createdMask & (1 << $0) != 0 }
+        stored.members.firstIndex { $0.replica == replica }.map { createdMask & (1 << $0) != 0 }
             ?? false
     }
 }
@@ -126,7 +126,7 @@ public struct Groups: RecordOwner, Sendable {
     /// The groups that need a leader, replicas or an activation, sorted.
     private(set) var attention: [GroupID] = []
     /// The reports of replicas that operations are adding.
-    public private(set) var newcomers = SortedRecords<ReplicaID, ReplicaReport>()
+    public private(set) var joiningOwners = SortedRecords<ReplicaID, ReplicaReport>()
 
     /// Makes a change that affects no state outside the group.
     mutating func update(_ id: GroupID, _ body: (inout GroupStatus) -> Void) {
@@ -158,7 +158,7 @@ public struct Groups: RecordOwner, Sendable {
         let id = record.group.id
         planned.removeAll { $0.group.id == id }
         records.set(GroupStatus(record), for: id)
-        for place in record.group.placements { nodes.place(id, on: place.node) }
+        for placement in record.group.placements { nodes.place(id, on: placement.node) }
     }
 
     /// Applies a stored record whose placements are unchanged.
@@ -176,12 +176,12 @@ public struct Groups: RecordOwner, Sendable {
         guard let old = records[id] else { return }
         var group = GroupStatus(record)
         for (index, placement) in record.group.placements.enumerated() {
-            if let place = old.placementIndex(replica: placement.replica) {
-                group.reports[index] = old.reports[place]
-                group.reportedAt[index] = old.reportedAt[place]
-                if old.createdMask & (1 << place) != 0 { group.createdMask |= 1 << index }
+            if let position = old.placementIndex(replica: placement.replica) {
+                group.reports[index] = old.reports[position]
+                group.reportedAt[index] = old.reportedAt[position]
+                if old.createdMask & (1 << position) != 0 { group.createdMask |= 1 << index }
             } else {
-                group.reports[index] = newcomers[placement.replica]
+                group.reports[index] = joiningOwners[placement.replica]
                 group.reportedAt[index] = now
             }
         }
@@ -193,12 +193,12 @@ public struct Groups: RecordOwner, Sendable {
         group.former = old.former
         group.nomination = old.nomination
         records.set(group, for: id)
-        for place in old.record.placements where !record.group.placements.contains(place) {
-            nodes.take(id, off: place.node)
+        for member in old.record.placements where !record.group.placements.contains(member) {
+            nodes.take(id, off: member.node)
         }
-        for place in record.group.placements where !old.record.placements.contains(place) {
-            newcomers.remove(place.replica)
-            nodes.place(id, on: place.node)
+        for member in record.group.placements where !old.record.placements.contains(member) {
+            joiningOwners.remove(member.replica)
+            nodes.place(id, on: member.node)
         }
         attend(id)
     }
@@ -231,9 +231,9 @@ public struct Groups: RecordOwner, Sendable {
     // MARK: Newcomers
 
     mutating func keep(newcomer report: ReplicaReport) {
-        newcomers.set(report, for: report.replica)
+        joiningOwners.set(report, for: report.replica)
     }
-    mutating func forget(newcomer replica: ReplicaID) { newcomers.remove(replica) }
+    mutating func forget(newcomer replica: ReplicaID) { joiningOwners.remove(replica) }
 
     // MARK: Leaders
 

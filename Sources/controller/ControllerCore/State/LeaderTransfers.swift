@@ -41,12 +41,14 @@ struct LeaderTransfers: Sendable {
     mutating func fail(_ group: GroupID, now: Instant) {
         guard isPending(group) else { return }
         requests.update(group) { $0.hasFailed = true }
-        noteUnplanned(group, now: now)
+        recordUnplanned(group, now: now)
     }
 
     mutating func end(_ group: GroupID) -> Request? { requests.remove(group) }
 
-    mutating func noteUnplanned(_ group: GroupID, now: Instant) { unplannedAt.set(now, for: group) }
+    mutating func recordUnplanned(_ group: GroupID, now: Instant) {
+        unplannedAt.set(now, for: group)
+    }
 
     /// Removes and returns the requests that led to nothing.
     mutating func expire(now: Instant) -> [Request] {

@@ -39,9 +39,9 @@ struct LingeringTables: Sendable {
 
     /// Returns when the wait ends: `latest`, unless already set. Nil if the table does not linger.
     mutating func settleEnd(of table: TableID, _ latest: Instant) -> Instant? {
-        guard let place = entries.firstIndex(where: { $0.table == table }) else { return nil }
-        entries[place].until = entries[place].until ?? latest
-        return entries[place].until
+        guard let index = entries.firstIndex(where: { $0.table == table }) else { return nil }
+        entries[index].until = entries[index].until ?? latest
+        return entries[index].until
     }
 
     /// Precondition: a table lingers.

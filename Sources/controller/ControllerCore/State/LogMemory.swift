@@ -56,8 +56,8 @@ extension Controller {
 
     /// The live nodes whose replica is a member of the group but lacks entries needed to lead.
     public func lackingNodes(of group: GroupStatus) -> [NodeID] {
-        zip(group.record.placements, group.reports).filter { place, report in
-            nodes[place.node]?.isLive == true && report?.role == .learner
+        zip(group.record.placements, group.reports).filter { placement, report in
+            nodes[placement.node]?.isLive == true && report?.role == .learner
                 && report?.state == .active
         }.map(\.0.node)
     }

@@ -25,7 +25,7 @@ public struct NodeStatus: Sendable {
     public fileprivate(set) var connection: ConnectionID?
     public internal(set) var incarnation: UInt64 = 0
     /// The format versions that it supports, or nil if this controller has not heard from it.
-    public internal(set) var levels: FormatVersionRange?
+    public internal(set) var formatVersions: FormatVersionRange?
     public internal(set) var version = ""
     /// The upgrade finalization for which its disks are marked.
     var marked: UInt64 = 0
@@ -56,8 +56,8 @@ public struct NodeStatus: Sendable {
     /// Since when it reports a disk or a replica that failed; nil while it reports none.
     var failedSince: Instant?
     /// The degradation of its event loop, and of each of its disks.
-    public internal(set) var loopIllness: Degradation?
-    public internal(set) var diskIllnesses: [Degradation?] = []
+    public internal(set) var loopDegradation: Degradation?
+    public internal(set) var diskDegradations: [Degradation?] = []
     var delays = DelayHistory()
     /// When it last recovered, and how often it relapsed soon after a recovery.
     var recoveredAt: Instant?
@@ -74,7 +74,7 @@ public struct NodeStatus: Sendable {
     /// Its data backup report, or nil if it has no backup destination.
     public internal(set) var backup: BackupReport?
     /// When its upload assignments were last sent.
-    var dutiesToldAt = Instant.origin
+    var assignmentsSentAt = Instant.origin
     /// Since when it is down; nil while it is not.
     public internal(set) var downSince: Instant?
     /// The followers that do not respond to its leaders, or nil if it does not report them.
@@ -100,7 +100,8 @@ public struct NodeStatus: Sendable {
 
     /// Whether rules may move leaders to it.
     public var mayLead: Bool {
-        isLive && hasReported && !isIll && !isInMaintenance && !isClockAhead && !probation.isActive
+        isLive && hasReported && !isDegraded && !isInMaintenance && !isClockAhead
+            && !probation.isActive
     }
 
     /// Whether its health, good or bad, has not changed for `duration`.
@@ -112,7 +113,7 @@ public struct NodeStatus: Sendable {
     /// `maintenance`. A node in maintenance may be switched off.
     public var stateName: String {
         guard health == .up else { return isInMaintenance ? "maintenance" : health.rawValue }
-        if isIll { return "ill" }
+        if isDegraded { return "ill" }
         if isInMaintenance { return "maintenance" }
         return isHeld ? "draining" : record.isSpare ? "spare" : "up"
     }
@@ -126,7 +127,7 @@ public struct NodeStatus: Sendable {
 
     /// Why the node gets no replica of any group, or nil. `now` affects only the message.
     func objection(now: Instant) -> String? {
-        firmObjection(now: now) ?? illness.map { "is degraded: \($0.reason)" }
+        firmObjection(now: now) ?? degradation.map { "is degraded: \($0.reason)" }
             ?? (probation.isActive ? "is on probation" : nil)
     }
 
@@ -138,8 +139,8 @@ public struct NodeStatus: Sendable {
             return "\(health == .down ? "down" : "suspect"), no heartbeat for \(seconds) s"
         }
         if !hasReported { return "has not reported yet" }
-        for case let illness? in diskIllnesses where illness.isFull {
-            return "is degraded: \(illness.reason)"
+        for case let degradation? in diskDegradations where degradation.isFull {
+            return "is degraded: \(degradation.reason)"
         }
         if isHeld { return groups.isEmpty ? "is drained" : "is being drained" }
         if isInMaintenance { return "is in maintenance" }
@@ -155,7 +156,7 @@ struct Admission: Sendable {
     var connection: ConnectionID
     var incarnation: UInt64
     var version: String
-    var levels: FormatVersionRange
+    var formatVersions: FormatVersionRange
     var record: Node
     /// The earlier holder of the name, under its new name.
     var renamed: Node?
@@ -183,7 +184,7 @@ struct Pulse: Sendable {
         isDown = status.health == .down
         leaders = status.leaders
         isUnfitLeader =
-            status.leaders > 0 && status.isLive && (status.isIll || status.probation.isActive)
+            status.leaders > 0 && status.isLive && (status.isDegraded || status.probation.isActive)
         failedAt = status.probation.failedAt
         isSlow = status.isSlow
         peakDelay = status.hasReported ? status.delays.peak : nil
@@ -260,7 +261,7 @@ public struct Nodes: RecordOwner, Sendable {
         update(id) { node in
             node.connection = admission.connection
             node.incarnation = admission.incarnation
-            (node.version, node.levels) = (admission.version, admission.levels)
+            (node.version, node.formatVersions) = (admission.version, admission.formatVersions)
             node.marked = 0
             node.health = .up
             node.downSince = nil

@@ -342,7 +342,7 @@ struct Operations: RecordOwner, Sendable {
     /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.
     mutating func forgetSpare(of id: OperationID) { update(id) { $0.record.wasSpare = false } }
 
-    mutating func note(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
+    mutating func record(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
     /// Restarts the stall timer, so that earlier delays do not count against the operation.
     mutating func rest(_ id: OperationID, now: Instant) {
@@ -363,14 +363,14 @@ struct Operations: RecordOwner, Sendable {
         records.update(id) { status in
             status.copied.restoringShards = status.restoreProgress?.copyingCount ?? 0
             body(&status.copied)
-            let pace = status.copied.pace(now: now) ?? status.lastCopy?.pace
-            status.lastCopy = (status.copied.bytes, pace)
+            let speed = status.copied.speed(now: now) ?? status.lastCopy?.pace
+            status.lastCopy = (status.copied.bytes, speed)
             // A single arrival says too little about other copies.
             guard status.copied.bytesPerSecond(now: now) != nil else { return }
             switch (status.record.restore, status.record.work) {
-            case (.some, _): rates.restore = pace
-            case (nil, .some): rates.move = pace
-            case (nil, nil): rates.fill = pace
+            case (.some, _): rates.restore = speed
+            case (nil, .some): rates.move = speed
+            case (nil, nil): rates.fill = speed
             }
         }
     }

@@ -32,7 +32,7 @@ public struct OwnerStatus: Sendable {
     fileprivate init(_ record: OwnerRecord, in group: GroupID) {
         self.record = record
         self.group = group
-        members = (record.placement.owners + record.placement.substitutes).map {
+        members = (record.placement.owners + record.placement.hintReplicas).map {
             Member(replica: $0)
         }
     }
@@ -84,12 +84,12 @@ public struct Owners: RecordOwner, Sendable {
         if records[record.shard] == nil { shards[group, default: []].insert(inOrder: record.shard) }
         if let before = records[record.shard] {
             status.isDropped = before.isDropped
-            for place in status.members.indices {
+            for index in status.members.indices {
                 let known = before.members.first {
-                    $0.replica == status.members[place].replica
+                    $0.replica == status.members[index].replica
                 }
-                status.members[place].report = known?.report
-                status.members[place].keptSince = known?.keptSince
+                status.members[index].report = known?.report
+                status.members[index].keptSince = known?.keptSince
             }
         }
         records.set(status, for: record.shard)
@@ -125,10 +125,10 @@ public struct Owners: RecordOwner, Sendable {
         _ replica: ReplicaID, of shard: ShardID, _ body: (inout OwnerStatus.Member) -> Void
     ) {
         records.update(shard) { status in
-            guard let place = status.members.firstIndex(where: { $0.replica == replica }) else {
+            guard let index = status.members.firstIndex(where: { $0.replica == replica }) else {
                 return
             }
-            body(&status.members[place])
+            body(&status.members[index])
         }
     }
 

@@ -54,6 +54,8 @@ struct StoredTimer: Sendable {
 
 extension ClusterView {
     var timerReading: StoredTimer.Reading {
-        .init(now: now, wallClock: level >= .storedTimers && clock != nil ? wallClock(now) : nil)
+        .init(
+            now: now,
+            wallClock: formatVersion >= .storedTimers && clock != nil ? wallClock(now) : nil)
     }
 }

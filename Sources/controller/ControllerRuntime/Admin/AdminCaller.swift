@@ -17,25 +17,25 @@ protocol AdminCaller: AnyObject {
     var requestsWaiting: Int { get set }
 
     /// `token` is the caller's own ID for the request.
-    func answer(_ token: UInt32, _ json: Bytes)
+    func reply(_ token: UInt32, _ json: Bytes)
 }
 
 extension AdminCaller {
     func adminSuccess(_ token: UInt32, _ result: some Encodable) {
-        answer(token, AdminJSON.encode(AdminSuccess(result: result)))
+        reply(token, AdminJSON.encode(AdminSuccess(result: result)))
     }
 
     /// `acting`: the address of the controller to ask instead.
-    func adminFailure(_ token: UInt32, _ error: DatabaseError, acting: String = "") {
-        answer(token, AdminJSON.encode(AdminFailure(error, acting: acting)))
+    func adminFailure(_ token: UInt32, _ error: DatabaseError, activeController: String = "") {
+        reply(token, AdminJSON.encode(AdminFailure(error, activeController: activeController)))
     }
 }
 
 extension AdminFailure {
-    init(_ error: DatabaseError, acting: String = "") {
+    init(_ error: DatabaseError, activeController: String = "") {
         // Messages quote the request, whose line breaks must not pass for further messages.
         let message = EscapedText.printable(error.message, keepsLayout: false)
-        self.init(code: "\(error.code)", message: message, acting: acting)
+        self.init(code: "\(error.code)", message: message, acting: activeController)
     }
 }
 
@@ -45,13 +45,13 @@ extension ControllerSession: AdminCaller {
     var address: SocketAddress { connection.remoteAddress }
 
     /// A response that does not fit one frame is sent in pieces, if the tool supports that.
-    func answer(_ token: UInt32, _ json: Bytes) {
+    func reply(_ token: UInt32, _ json: Bytes) {
         let knowsPieces =
             connection.peer.map {
                 $0.role == .operatorTool
-                    && $0.levels.highest >= FormatVersion.loggedUpdates.rawValue
+                    && $0.formatVersions.highest >= FormatVersion.loggedUpdates.rawValue
             } ?? false
-        let most = knowsPieces ? Limits.answerBytesMax : Limits.frameBytesMax - 16
+        let most = knowsPieces ? Limits.responseBytesMax : Limits.frameBytesMax - 16
         guard json.count <= most else {
             return adminFailure(
                 token,

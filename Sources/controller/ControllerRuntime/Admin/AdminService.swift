@@ -53,8 +53,8 @@ final class AdminService {
             return caller.adminFailure(token, refusal)
         }
         // The active controller may run a later version, and know more verbs.
-        guard verb?.endpoint.isServedByStandby == true || core.isActing else {
-            return caller.adminFailure(token, core.notActing, acting: core.standing.address)
+        guard verb?.endpoint.isServedByStandby == true || core.isActive else {
+            return caller.adminFailure(token, core.notActing, activeController: core.role.address)
         }
         guard let verb else {
             return caller.adminFailure(

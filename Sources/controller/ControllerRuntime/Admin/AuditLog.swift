@@ -108,7 +108,7 @@ final class AuditLog {
         _ verb: String, _ arguments: [String: JSONValue], of caller: any AdminCaller,
         for origin: RequestOrigin? = nil
     ) -> Request? {
-        guard core.isActing, let controller = core.controller else { return nil }
+        guard core.isActive, let controller = core.controller else { return nil }
         // Only a router can name the Redis client; callers must not supply it as arguments.
         var shown = arguments.filter {
             !["secret", "clientUser", "clientAddress"].contains($0.key)
@@ -116,7 +116,7 @@ final class AuditLog {
         if let user = origin?.user { shown["clientUser"] = .string(user) }
         if let address = origin?.address { shown["clientAddress"] = .string(address) }
         let text = JSONValue.object(shown).encoded(pretty: false)
-        let proven = controller.level >= .authentication ? caller.principal.auditName : nil
+        let proven = controller.formatVersion >= .authentication ? caller.principal.auditName : nil
         let request = Request(
             number: controller.auditHead.next,
             caller: Self.cut(caller.name, 128), proven: proven,
@@ -142,7 +142,7 @@ final class AuditLog {
 
     /// Adds a summary of failed logins, if one is due.
     func summarizeFailedLogins() {
-        guard core.isActing, let number = core.controller?.auditHead.next,
+        guard core.isActive, let number = core.controller?.auditHead.next,
             let report = failedLogins.takeReport(now: core.loop.now)
         else { return }
         let arguments = ["name": report.user]
@@ -208,7 +208,7 @@ final class AuditLog {
     }
 
     private func append(_ request: Request, _ event: AuditEntry.Event) {
-        guard let controller = core.controller, controller.isActing else { return }
+        guard let controller = core.controller, controller.isActive else { return }
         core.step(
             .audit(
                 AuditEntry(

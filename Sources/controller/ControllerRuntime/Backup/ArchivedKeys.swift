@@ -16,8 +16,8 @@ struct ArchivedKeys {
     struct Query: Sendable {
         var database = DatabaseID.zero
         var pattern: GlobPattern
-        var moment: Sequencer
-        /// Replaces `moment` with the points just before a flush or drop of the database.
+        var recoveryPoint: Sequencer
+        /// Replaces `recoveryPoint` with the points just before a flush or drop of the database.
         var deletion: DeletionQuery?
         /// The recovery point was given as a time, not as a record's sequencer.
         var isTime: Bool
@@ -74,7 +74,7 @@ struct ArchivedKeys {
     init(_ query: Query, in archive: DataArchive) {
         self.query = query
         self.archive = archive
-        points = RecoveryPoints(query.moment)
+        points = RecoveryPoints(query.recoveryPoint)
     }
 
     /// See `DeletionQuery.committed`. Call it before the first `advance`.
@@ -100,8 +100,8 @@ struct ArchivedKeys {
         return page
     }
 
-    private var moment: Sequencer { points.earliest }
-    private var time: Timestamp { Timestamp(moment) }
+    private var recoveryPoint: Sequencer { points.earliest }
+    private var time: Timestamp { Timestamp(recoveryPoint) }
 
     private mutating func step(_ mayRead: (Bytes) -> Bool) throws(DatabaseError) {
         if !hasBegun {
@@ -135,16 +135,16 @@ struct ArchivedKeys {
 
     /// Sets `points`, and returns the database's table if it had one.
     private mutating func resolveRecoveryPoint() throws(DatabaseError) -> Table? {
-        points = RecoveryPoints(query.moment)
+        points = RecoveryPoints(query.recoveryPoint)
         let loaded = try loadedCatalog()
         var table = loaded.tables.first { $0.database == query.database }
         if let wanted = query.deletion {
             let found = try loaded.coverage.deletion(of: query.database.tableName, wanted)
             (deletion, table, points) = (found, found.table, found.precedingPoints)
         } else if let table {
-            points = loaded.coverage.points(of: table, containing: query.moment)
+            points = loaded.coverage.points(of: table, containing: query.recoveryPoint)
         }
-        let tables = loaded.coverage.archive.tables(at: moment)
+        let tables = loaded.coverage.archive.tables(at: recoveryPoint)
         catalog?.tables = tables
         return table
     }
@@ -226,7 +226,7 @@ struct ArchivedKeys {
         }
         // A claim can outlive its table.
         let wasDropped = catalog.coverage.archive.entries(named: name).contains {
-            $0.table.id == claim && $0.until ?? .highest <= moment
+            $0.table.id == claim && $0.until ?? .highest <= recoveryPoint
         }
         guard wasDropped else { throw Self.missing(name) }
     }
@@ -363,16 +363,17 @@ struct ArchivedKeys {
             query.isTime
             ? EventLoop.wallClockNanoseconds() + Watermarks.clockDifferenceMax : nil
         let ahead = clock.flatMap {
-            coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: moment)
+            coverage.archive.ahead(of: $0, scan.table.id, scan.range, at: recoveryPoint)
         }
         let isHome = scan.table.id == keyspaceTable?.id
-        let wanted = isHome ? points : RecoveryPoints(moment)
+        let wanted = isHome ? points : RecoveryPoints(recoveryPoint)
         if ahead == nil, let plan = try? coverage.plan(scan.table.id, scan.range, at: wanted) {
             return plan
         }
         // Throws the cause and the nearest recovery points. It is too slow to run for each of many tables.
         _ = try RestoreInquiry(
-            table: scan.table.name, moment: moment, deletion: isHome ? query.deletion : nil,
+            table: scan.table.name, recoveryPoint: recoveryPoint,
+            deletion: isHome ? query.deletion : nil,
             name: scan.table.name, keys: scan.range,
             cluster: query.cluster, groups: 1, clock: clock
         ).plan(in: coverage.archive)
@@ -382,7 +383,7 @@ struct ArchivedKeys {
     private mutating func loadedCatalog() throws(DatabaseError) -> Catalog {
         if let catalog { return catalog }
         let known = try archive.load()
-        let loaded = Catalog(coverage: Coverage(known), tables: known.tables(at: moment))
+        let loaded = Catalog(coverage: Coverage(known), tables: known.tables(at: recoveryPoint))
         catalog = loaded
         return loaded
     }

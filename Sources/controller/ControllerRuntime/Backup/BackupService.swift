@@ -186,10 +186,10 @@ final class BackupService: Sendable {
         ending?.join()
     }
 
-    private func send<Answer>(_ body: (inout Inbox) -> Answer) -> Answer {
-        let answer = inbox.withLock { body(&$0) }
+    private func send<Outcome>(_ body: (inout Inbox) -> Outcome) -> Outcome {
+        let response = inbox.withLock { body(&$0) }
         wakeUp.signal()
-        return answer
+        return response
     }
 
     // MARK: The thread's side

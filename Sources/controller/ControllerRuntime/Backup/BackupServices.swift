@@ -82,7 +82,7 @@ struct BackupServices {
 
     /// Called twice a second.
     func maintainData(_ sessions: SessionTable) {
-        guard let data, let controller = core.controller, controller.isActing else { return }
+        guard let data, let controller = core.controller, controller.isActive else { return }
         data.maintain(
             controller, clocks: retentionClocks(sessions), now: core.loop.now,
             holes: { [unowned core] in core.step(.backupHoles($0)) },

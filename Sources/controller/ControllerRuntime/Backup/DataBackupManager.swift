@@ -141,8 +141,9 @@ final class DataBackupManager {
         // A recent plan may be started at any time, so its recovery point is still in use.
         plans = plans.filter { now - $0.value.at < Self.planTime }
         let inUse =
-            (plans.values.flatMap(\.requests).map(\.records.moment)
-            + [controller.oldestMomentInUse, keyReads.moments.min()].compactMap { $0 }).min()
+            (plans.values.flatMap(\.requests).map(\.records.recoveryPoint)
+            + [controller.oldestRecoveryPointInUse, keyReads.recoveryPoints.min()].compactMap { $0 })
+            .min()
         let operations = waiting.map { (operation: $0.operation, since: $0.since ?? now) }
         waiting = []
         let streams = controller.backedUpStreams

@@ -14,7 +14,7 @@ final class KeyReads {
     typealias Filter = @Sendable (Bytes) -> Bool
 
     private struct Read {
-        let moment: Sequencer
+        let recoveryPoint: Sequencer
         let worker: Worker
         var page: Result<KeyPageView, DatabaseError>?
     }
@@ -28,7 +28,7 @@ final class KeyReads {
     init(_ loop: EventLoop) { threads = BackgroundJobs(loop) }
 
     /// Recovery points that retention must keep.
-    var moments: [Sequencer] { reads.values.map(\.moment) }
+    var recoveryPoints: [Sequencer] { reads.values.map(\.recoveryPoint) }
 
     /// Replaces the connection's previous read. It begins when the returned function is called with the commit positions
     /// that a flush or drop needs.
@@ -46,7 +46,7 @@ final class KeyReads {
         let worker = Worker(query, archive)
         // Only the worker finds out how long ago a flush or drop was.
         reads[connection] = Read(
-            moment: query.deletion == nil ? query.moment : .zero, worker: worker)
+            recoveryPoint: query.deletion == nil ? query.recoveryPoint : .zero, worker: worker)
         return { [unowned self] committed in
             guard reads[connection]?.worker === worker else { return }
             worker.expect(committed)

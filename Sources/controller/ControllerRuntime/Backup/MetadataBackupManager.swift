@@ -57,7 +57,7 @@ final class MetadataBackupManager {
     }
 
     func updateFormat() {
-        if let level = core.controller?.level { service.follow(level) }
+        if let formatVersion = core.controller?.formatVersion { service.follow(formatVersion) }
     }
 
     func stop() {

@@ -15,7 +15,7 @@ extension SitePlan {
         var cluster: UInt64?
         var ownCluster: UInt64
         /// Nil: the latest recovery point of each key range.
-        var moment: Sequencer?
+        var recoveryPoint: Sequencer?
         var metadata: MetadataTables?
         var groups: Int
         var replicasMax: UInt8?
@@ -33,15 +33,17 @@ extension SitePlan {
         let archive = backup.archive(of: source.cluster)
         var isChanged = false
         let assessment = try archive.assess(
-            at: options.moment,
+            at: options.recoveryPoint,
             select: { known in
                 let before = known.tables
-                if let metadata = options.metadata { known.adopt(metadata, at: options.moment) }
+                if let metadata = options.metadata {
+                    known.adopt(metadata, at: options.recoveryPoint)
+                }
                 isChanged = known.tables != before
                 return .cluster(hasMetadata: options.metadata != nil)
             }, progress.advance)
         self.init(
-            source, assessment, at: options.moment, groups: options.groups,
+            source, assessment, at: options.recoveryPoint, groups: options.groups,
             usesCallersNames: isChanged
         ) { RestoreSize(of: $0).bytes(in: archive) }
         func poll() throws(DatabaseError) {
@@ -71,7 +73,8 @@ extension SitePlan {
             let shards = request.source.partitioning.shardRanges(cuts: request.cuts)
             for (index, shard) in shards.enumerated() {
                 let point =
-                    request.moments.isEmpty ? request.records.moment : request.moments[index]
+                    request.recoveryPoints.isEmpty
+                    ? request.records.recoveryPoint : request.recoveryPoints[index]
                 guard let shardBreak = coverage.shardBreak(of: table, shard, before: point),
                     !shardBreak.gaps.isEmpty, let plan = try? coverage.plan(table, shard, at: point)
                 else { continue }

@@ -51,7 +51,7 @@ final class SiteRestores {
 
     /// Called twice a second. Plans hold secrets, so they are not kept longer than needed.
     func expire() {
-        let (now, isActive) = (core.loop.now, core.controller?.isActing == true)
+        let (now, isActive) = (core.loop.now, core.controller?.isActive == true)
         plans = plans.filter { isActive && now - $0.value.usedAt < Self.planLifetime }
         if !isActive { stopReading() }
     }
@@ -91,7 +91,7 @@ final class SiteRestores {
             case .failure(let error): jobs.end(id, .failure(error))
             case .success(let plan):
                 if let sample = plan.sample,
-                    core.controller?.level ?? .first >= .backupDestinations
+                    core.controller?.formatVersion ?? .first >= .backupDestinations
                 {
                     var source = plan.source
                     source.secrets.credentials = opened.currentCredentials
@@ -170,7 +170,7 @@ final class SiteRestores {
         var options = SitePlan.Options(
             ownCluster: controller.cluster, groups: controller.groups.count)
         if let text = arguments.at {
-            options.moment = try RecoveryPointParser.current.sequencer(text)
+            options.recoveryPoint = try RecoveryPointParser.current.sequencer(text)
         }
         if let text = arguments.cluster {
             guard let cluster = UInt64(hex: text) else {
@@ -209,7 +209,7 @@ final class SiteRestores {
             return
         }
         core.step(.restoreSource(.endProbe(job)))
-        guard let controller = core.controller, controller.isActing else {
+        guard let controller = core.controller, controller.isActive else {
             return jobs.end(job, .failure(core.notActing))
         }
         let needsAdmin =
@@ -261,7 +261,7 @@ final class SiteRestores {
             problems: plan.problems.map { BackupFindingView(name: $0.table, problem: $0.problem) })
         (view.source, view.notes) = (plan.source.location, plan.notes)
         view.incompleteKeys = listedKeys(of: plan)
-        if controller.level < .largeFields, !plan.incompleteCollections.isEmpty {
+        if controller.formatVersion < .largeFields, !plan.incompleteCollections.isEmpty {
             view.notes.append(
                 "below format version 7, nodes of release 0.4 may restore these collections damaged, "
                     + "and nothing checks them: finalize the upgrade first, or run kvctl table verify after it"
@@ -269,12 +269,12 @@ final class SiteRestores {
         }
         var requests = plan.requests
         if arguments.replaceKeys == true,
-            let index = requests.firstIndex(where: { $0.name == Table.ofNames })
+            let index = requests.firstIndex(where: { $0.name == Table.keyspace })
         {
             // First, so that little time passes after the caller has found it empty.
             requests.insert(requests.remove(at: index), at: 0)
             let active = controller.tables.elements.filter { $0.state == .active }
-            requests[0].replaces = active.first { $0.name == Table.ofNames }?.id
+            requests[0].replaces = active.first { $0.name == Table.keyspace }?.id
         }
         let settings = (arguments.settings ?? []).map { (name: $0.name, value: $0.value) }
         var rehearsal = RestoreRehearsal(controller, settings: settings, now: now)

@@ -39,7 +39,7 @@ final class TableRestores {
         let named = controller.tables.elements.first {
             $0.name == arguments.table && $0.state == .active
         }
-        let (moment, deletion) = try RecoveryPointParser.current.recoveryPoint(
+        let (recoveryPoint, deletion) = try RecoveryPointParser.current.recoveryPoint(
             arguments.at, live: named?.id)
         var keys = KeyRange.all
         if let from = arguments.from { keys.start = try key(from) }
@@ -58,7 +58,7 @@ final class TableRestores {
                     + " their pages; use kvctl keys restore")
         }
         let inquiry = RestoreInquiry(
-            table: arguments.table, moment: moment, deletion: deletion,
+            table: arguments.table, recoveryPoint: recoveryPoint, deletion: deletion,
             name: arguments.name, keys: keys, cluster: controller.cluster,
             groups: controller.groups.count)
         // The latest writes may not have reached the backup yet.
@@ -71,7 +71,7 @@ final class TableRestores {
         let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
         func plan(_ inquiry: RestoreInquiry) {
             startPlanning(
-                inquiry, at: moment, live, in: archive, job: (id, progress), isTime: isTime,
+                inquiry, at: recoveryPoint, live, in: archive, job: (id, progress), isTime: isTime,
                 isDry: isDry)
         }
         if deletion == nil {
@@ -88,7 +88,7 @@ final class TableRestores {
     }
 
     private func startPlanning(
-        _ inquiry: RestoreInquiry, at moment: Sequencer, _ live: MetadataTables,
+        _ inquiry: RestoreInquiry, at recoveryPoint: Sequencer, _ live: MetadataTables,
         in archive: DataArchive,
         job: (id: UInt64, progress: JobProgress), isTime: Bool, isDry: Bool
     ) {
@@ -100,11 +100,12 @@ final class TableRestores {
             guard isDry else { return request }
             // In a real run the nodes find damaged objects, as they read them.
             let assessed =
-                deletion == nil ? moment : request.moments.min() ?? request.records.moment
+                deletion == nil
+                ? recoveryPoint : request.recoveryPoints.min() ?? request.records.recoveryPoint
             let assessment = try archive.assess(
                 at: assessed,
                 select: { known in
-                    known.adopt(live, at: moment)
+                    known.adopt(live, at: recoveryPoint)
                     // The catalog can end a table's name shortly before its shards log the drop.
                     if deletion != nil {
                         known.tables = [TableEntry(table: request.source, since: .zero)]
@@ -132,7 +133,7 @@ final class TableRestores {
     ) {
         var result = result
         if case .success(let request) = result, let controller = context.core.controller,
-            controller.isActing
+            controller.isActive
         {
             var rehearsal = RestoreRehearsal(controller, now: context.core.loop.now)
             if isDry, case .refused(let error) = rehearsal.start(request) {
@@ -172,7 +173,7 @@ final class TableRestores {
         var inquiry = inquiry
         inquiry.estimateSize = { RestoreSize(of: $0).bytes(in: archive) }
         var known = try archive.load { progress.set(done: $0, total: $1) }
-        known.adopt(live, at: inquiry.moment)
+        known.adopt(live, at: inquiry.recoveryPoint)
         // Nothing in the backup can be later than now, apart from the skew of the nodes' clocks.
         if isTime {
             inquiry.clock = EventLoop.wallClockNanoseconds() + Watermarks.clockDifferenceMax

@@ -26,7 +26,7 @@ final class Watermarks {
         guard repeatedly else { return }
         for delay in [500, 2_000, 4_000, 7_000] as [UInt64] {
             core.loop.schedule(after: .milliseconds(delay)) { [unowned self] in
-                if core.controller?.isActing == true { core.step(.markLogs) }
+                if core.controller?.isActive == true { core.step(.markLogs) }
             }
         }
     }
@@ -37,7 +37,7 @@ final class Watermarks {
         forTable name: String, since start: Instant,
         _ completion: @escaping ([GroupID: LogPosition]) -> Void
     ) {
-        guard let controller = core.controller, controller.isActing else { return completion([:]) }
+        guard let controller = core.controller, controller.isActive else { return completion([:]) }
         let (positions, silent) = controller.commitPositions(reportedAfter: start)
         let waited = core.loop.now - start
         let isAwaited =

@@ -42,11 +42,11 @@ final class ConsolePages: Sendable {
     /// A standby serves this in place of the console.
     private let standby = Mutex(StandbySnapshot())
 
-    /// Call this before the admin server starts. `hosts` are the names of this controller. `isActing` reflects a
+    /// Call this before the admin server starts. `hosts` are the names of this controller. `isActive` reflects a
     /// takeover sooner than the published snapshot does.
-    func add(to daemon: DaemonContext, hosts: [String], isActing: @escaping @Sendable () -> Bool) {
+    func add(to daemon: DaemonContext, hosts: [String], isActive: @escaping @Sendable () -> Bool) {
         daemon.addPage("/console") { [self] request in
-            (isActing() ? nil : elsewhere(request)) ?? .console(at: "console/")
+            (isActive() ? nil : elsewhere(request)) ?? .console(at: "console/")
         }
         var number = 0
         while let file = rangekeeper_console_file(number) {
@@ -55,7 +55,7 @@ final class ConsolePages: Sendable {
                 UnsafeBufferPointer(start: file.pointee.bytes, count: file.pointee.count))
             let isFirst = number == 0
             daemon.addPage(Self.path + String(cString: file.pointee.name)) { [self] request in
-                if isFirst, !isActing() {
+                if isFirst, !isActive() {
                     return elsewhere(request)
                         ?? daemon.inPlaceOfConsole(request) {
                             standby.withLock { $0 }.page(for: request)
@@ -111,7 +111,7 @@ final class ConsolePages: Sendable {
     func publish(_ snapshot: StandbySnapshot) { standby.withLock { $0 = snapshot } }
 
     private func elsewhere(_ request: AdminHTTP.AdminRequest) -> AdminResponse? {
-        request.link(to: Self.path, at: standby.withLock { $0.acting?.admin ?? "" })
+        request.link(to: Self.path, at: standby.withLock { $0.activeController?.admin ?? "" })
             .map { .console(at: $0) }
     }
 }
@@ -119,10 +119,10 @@ final class ConsolePages: Sendable {
 extension AdminResponse {
     /// Encodes an error as the admin protocol does.
     static func failure(
-        _ error: DatabaseError, status: Int = 200, acting: String = ""
+        _ error: DatabaseError, status: Int = 200, activeController: String = ""
     ) -> AdminResponse {
         AdminResponse(
             status: status, contentType: "application/json",
-            body: AdminJSON.encode(AdminFailure(error, acting: acting)))
+            body: AdminJSON.encode(AdminFailure(error, activeController: activeController)))
     }
 }

@@ -61,28 +61,28 @@ final class ConsoleService {
     func maintain() {
         pages.console.publish(standbySnapshot())
         for call in sessions.httpCalls.values
-        where !core.isActing || core.loop.now - call.askedAt > Self.patience {
+        where !core.isActive || core.loop.now - call.askedAt > Self.patience {
             let reason =
-                core.isActing ? "did not answer in time" : "became a standby during the request"
+                core.isActive ? "did not answer in time" : "became a standby during the request"
             call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
         }
     }
 
     private func standbySnapshot() -> StandbySnapshot {
-        let role = core.standing
-        if !role.acting.isEmpty { activeSeenAt = core.loop.now }
-        var snapshot = StandbySnapshot(name: core.name, actingKnownAt: activeSeenAt)
-        guard !role.isActing else { return snapshot }
+        let role = core.role
+        if !role.activeController.isEmpty { activeSeenAt = core.loop.now }
+        var snapshot = StandbySnapshot(name: core.name, activeKnownAt: activeSeenAt)
+        guard !role.isActive else { return snapshot }
         snapshot.reason = core.notActing.message
         snapshot.controllers = peers.views()
-        snapshot.acting = snapshot.controllers.first { $0.name == role.acting }
+        snapshot.activeController = snapshot.controllers.first { $0.name == role.activeController }
         snapshot.nodes = pages.nodes
         return snapshot
     }
 
     private func receive(_ request: ConsoleRequest) {
-        guard core.isActing, let controller = core.controller else {
-            return request.reply.send(.failure(core.notActing, acting: core.standing.address))
+        guard core.isActive, let controller = core.controller else {
+            return request.reply.send(.failure(core.notActing, activeController: core.role.address))
         }
         let cluster = controller.cluster
         guard request.request.path == ConsolePages.callPath else {

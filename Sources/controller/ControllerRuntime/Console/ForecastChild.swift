@@ -36,13 +36,14 @@ struct ForecastOrder: Codable, Sendable {
 
     init(_ asked: API.RunForecast, _ census: ControllerCensus) {
         self.asked = asked
-        (names, acting, live) = (census.names, census.acting, census.live)
+        (names, acting, live) = (census.names, census.activeController, census.live)
         (needed, leaderless) = (census.needed, census.leaderless)
     }
 
     var census: ControllerCensus {
         ControllerCensus(
-            names: names, acting: acting, live: live, needed: needed, leaderless: leaderless)
+            names: names, activeController: acting, live: live, needed: needed,
+            leaderless: leaderless)
     }
 }
 
@@ -65,9 +66,9 @@ enum ForecastChild {
                 while read(STDIN_FILENO, &byte, 1) < 0, errno == EINTR {}
                 _exit(1)
             }
-            let answer = AdminJSON.encode(AdminSuccess(result: try forecast(order, copy)))
+            let response = AdminJSON.encode(AdminSuccess(result: try forecast(order, copy)))
             writer.write(DatabaseError?.none)
-            writer.write(answer)
+            writer.write(response)
         } catch {
             writer.write(error)
             writer.write(Bytes())
@@ -90,7 +91,7 @@ enum ForecastChild {
         let names = Names(copy, order.census)
         for name in order.asked.lose { try names.lose(name, in: &question) }
         for name in order.asked.fill { try names.fill(name, in: &question) }
-        return try Forecaster.answer(question, about: copy, order.census)
+        return try Forecaster.response(question, about: copy, order.census)
     }
 
     /// Limits the resources of this process. Failures are ignored, because a forecast works without the limits.

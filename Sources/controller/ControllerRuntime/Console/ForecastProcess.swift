@@ -24,7 +24,7 @@ enum ForecastProcess {
     private static let pollInterval = Nanoseconds.milliseconds(200)
 
     /// Returns the whole response as JSON. Blocks, and leaves the calling thread at the lowest priority.
-    static func answer(
+    static func response(
         _ order: ForecastOrder, for cancellation: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
     ) throws(DatabaseError) -> Bytes {
@@ -119,8 +119,8 @@ enum ForecastProcess {
             output += drain(&pipes[1])
             let remaining = errorBytesMax - errorText.count
             errorText += drain(&pipes[2]).prefix(remaining)
-            guard output.count <= Limits.answerBytesMax else {
-                throw failure("the simulation output exceeds \(Limits.answerBytesMax) bytes")
+            guard output.count <= Limits.responseBytesMax else {
+                throw failure("the simulation output exceeds \(Limits.responseBytesMax) bytes")
             }
         }
         return (output, errorText)

@@ -8,10 +8,10 @@ import KVBase
 struct StandbySnapshot: Sendable {
     var name = "This controller"
     /// When this controller last knew of an active one, including itself.
-    var actingKnownAt: Instant?
+    var activeKnownAt: Instant?
     /// Why it is not active; nil until the loop has published a snapshot.
     var reason: String?
-    var acting: ControllerView?
+    var activeController: ControllerView?
     var controllers: [ControllerView] = []
     var nodes: [ScrapeTarget] = []
 
@@ -20,14 +20,15 @@ struct StandbySnapshot: Sendable {
             .link(name, to: request.link(to: ConsolePages.path, at: admin))
         }
         var page: PlainPage
-        if let acting {
+        if let activeController {
             page = PlainPage("\(name) does not know the console's address")
             page.paragraph(
-                .text(acting.name), " is active, but has reported no admin address. It needs ",
+                .text(activeController.name),
+                " is active, but has reported no admin address. It needs ",
                 .code("listen.admin"), " in its settings.")
         } else {
             page = PlainPage("\(name) knows no active controller")
-            page.paragraph("No active controller has been seen \(PlainPage.since(actingKnownAt)).")
+            page.paragraph("No active controller has been seen \(PlainPage.since(activeKnownAt)).")
             if let reason { page.paragraph(.text(reason + ".")) }
             page.addAdvice(node: nil, controllers: controllers.map(\.rpc), runbooks: "../runbooks/")
         }

@@ -59,39 +59,39 @@ final class CoreDriver {
     // MARK: Role
 
     /// This controller is active, and no other one can be at this instant.
-    var isActing: Bool {
-        guard let controller, controller.isActing, !isStopping else { return false }
+    var isActive: Bool {
+        guard let controller, controller.isActive, !isStopping else { return false }
         return backend.isAlone(at: loop.now)
     }
 
     /// The role that this controller announces to nodes and routers.
-    var standing: ControllerStanding {
-        if let controller, controller.isActing, !isStopping {
-            return ControllerStanding(
-                isActing: true, acting: name, address: address.text,
-                levels: .init(
-                    term: controller.term, inForce: controller.level,
-                    closing: controller.rise.closing?.number ?? 0))
+    var role: ControllerRole {
+        if let controller, controller.isActive, !isStopping {
+            return ControllerRole(
+                isActive: true, activeController: name, address: address.text,
+                formatVersions: .init(
+                    term: controller.term, finalized: controller.formatVersion,
+                    closing: controller.formatUpgrade.closing?.number ?? 0))
         }
         let leader = backend.leader
         let isOwn = leader?.name == name
-        return ControllerStanding(
-            isActing: false, acting: isOwn ? "" : leader?.name ?? "",
+        return ControllerRole(
+            isActive: false, activeController: isOwn ? "" : leader?.name ?? "",
             address: isOwn ? "" : leader?.address ?? "")
     }
 
     /// The error for a request that needs the active controller.
     var notActing: DatabaseError {
-        let standing = standing
+        let role = role
 
         if let obstacle = backend.obstacle {
             return DatabaseError(.notLeader, "\(name) is not active: \(obstacle)")
         }
         return DatabaseError(
             .notLeader,
-            standing.acting.isEmpty
+            role.activeController.isEmpty
                 ? "\(name) is not active, and knows of no active controller"
-                : "\(name) is not active; the active controller is \(standing.acting) at \(standing.address)"
+                : "\(name) is not active; the active controller is \(role.activeController) at \(role.address)"
         )
     }
 

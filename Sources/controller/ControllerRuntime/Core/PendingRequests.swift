@@ -46,11 +46,11 @@ final class PendingRequests {
         guard
             session.requestsWaiting + session.held.count < ControllerSession.requestsWaitingMax
         else {
-            return session.answer(
+            return session.respond(
                 token, DatabaseError(.overloaded, "too many table requests are pending"))
         }
         // Another controller may have created tables since this one was last alone.
-        guard core.isActing else { return session.answer(token, core.notActing) }
+        guard core.isActive else { return session.respond(token, core.notActing) }
         // No response may overtake the map: a router looks there for a table that it created, and takes a
         // table that a confirmed map lacks for missing.
         guard session.followsMap else { return session.held.append((request, origin, token)) }
@@ -80,7 +80,7 @@ final class PendingRequests {
         tableRequests.increment()
         caller.requestsWaiting += 1
         let id = add(requester)
-        if let controller = core.controller, controller.isActing, !core.isStopping {
+        if let controller = core.controller, controller.isActive, !core.isStopping {
             core.step(.tableRequest(id, request))
         } else {
             respond(to: id, core.notActing)
@@ -132,7 +132,7 @@ final class PendingRequests {
             audit.finish(error, token, of: id)
             guard let session = sessions[id] else { return }
             session.requestsWaiting -= 1
-            session.answer(token, error)
+            session.respond(token, error)
         case .table(let id, let token, let table):
             audit.finish(error, token, of: id)
             guard let caller = sessions.caller(id) else { return }

@@ -44,7 +44,7 @@ final class APIGateway {
     func receive(_ route: APIRoute, _ request: AdminHTTP.AdminRequest, _ reply: AdminReply) {
         do throws(HTTPFailure) {
             // A standby's copy of the tokens may lack a revocation, so it serves no call.
-            guard core.isActing, let state = core.controller?.api else {
+            guard core.isActive, let state = core.controller?.api else {
                 throw redirect(request)
             }
             let principal = try authenticate(request, state.tokens)
@@ -72,9 +72,9 @@ final class APIGateway {
     }
 
     private func redirect(_ request: AdminHTTP.AdminRequest) -> HTTPFailure {
-        let standing = core.standing
-        let active = peers.views().first { $0.name == standing.acting }
-        guard !standing.isActing, let url = request.link(to: request.path, at: active?.admin ?? "")
+        let role = core.role
+        let active = peers.views().first { $0.name == role.activeController }
+        guard !role.isActive, let url = request.link(to: request.path, at: active?.admin ?? "")
         else { return HTTPFailure(core.notActing) }
         return HTTPFailure(core.notActing, status: 307, fields: [("Location", url)])
     }
@@ -198,7 +198,7 @@ final class APIGateway {
     }
 
     private func store(_ change: APIChange, completion: @escaping (DatabaseError?) -> Void) {
-        guard core.isActing else { return completion(core.notActing) }
+        guard core.isActive else { return completion(core.notActing) }
         requests.submit(.api(change)) { [self] error in later { completion(error) } }
     }
 

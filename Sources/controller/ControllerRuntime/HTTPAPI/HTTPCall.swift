@@ -28,7 +28,7 @@ final class HTTPCall: AdminCaller {
     }
 
     /// Only the first response counts: a handler may finish after the call has timed out.
-    func answer(_ token: UInt32, _ json: Bytes) {
+    func reply(_ token: UInt32, _ json: Bytes) {
         guard let respond else { return }
         self.respond = nil
         respond(json)

@@ -43,7 +43,7 @@ final class HealthReporter {
 
     /// Keeps metrics and start times current while no report is requested.
     func refresh() {
-        guard core.isActing, let views = try? source.views() else {
+        guard core.isActive, let views = try? source.views() else {
             // Also while a lease has lapsed: `doctor` is refused then, and the last report may be outdated.
             metrics.publish(nil)
             return monitor.detectors.standBy(telemetry, now: core.loop.now)
@@ -84,7 +84,7 @@ final class HealthReporter {
 
     /// Passes findings and alerts to the core, which adds them to the event log.
     func logFindings(alerts inbox: AlertInbox) {
-        guard core.isActing else { return }
+        guard core.isActive else { return }
         scanSpareCapacity()
         core.step(.findings(findings()))
         let alerts = inbox.drain()

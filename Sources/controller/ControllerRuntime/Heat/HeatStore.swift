@@ -238,9 +238,10 @@ final class HeatStore {
         return API.CopyHeat(mark: peer?.mark, by: Self.byNode, kind: Self.clientKind)
     }
 
-    func receive(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
+    func receive(_ response: Result<HeatCopy, DatabaseError>, of name: String) {
         // A controller of an earlier release does not know the verb.
-        guard case .success(let copy) = answer, let bytes = Base64.decode(Bytes(copy.records.utf8))
+        guard case .success(let copy) = response,
+            let bytes = Base64.decode(Bytes(copy.records.utf8))
         else {
             peers[name]?.isAsked = false
             return

@@ -40,7 +40,7 @@ final class ControllerPeers {
     }
 
     /// Nil unless this controller is active.
-    private var activeTerm: UInt64? { core.isActing ? core.controller?.term.rawValue ?? 0 : nil }
+    private var activeTerm: UInt64? { core.isActive ? core.controller?.term.rawValue ?? 0 : nil }
 
     func hello() -> Hello {
         Hello(
@@ -48,7 +48,8 @@ final class ControllerPeers {
             node: core.backend.helloNode, name: core.name,
             // Nodes need the scheme to redirect browsers here.
             addresses: [adminAddress, adminScheme], version: BuildInfo.version,
-            levels: .own(from: core.backend.formatUpgrade.admitted), supportsTelemetry: true)
+            formatVersions: .own(from: core.backend.formatUpgrade.admitted), supportsTelemetry: true
+        )
     }
 
     /// Sends `request` to the controller at `address`.

@@ -57,6 +57,7 @@ extension MetadataBackend {
     /// The state of the format upgrade in this controller's copy of the metadata.
     var formatUpgrade: FormatUpgrade {
         guard let state else { return FormatUpgrade() }
-        return (try? FormatUpgrade { state.get($0)?.value }) ?? FormatUpgrade(level: .highest)
+        return (try? FormatUpgrade { state.get($0)?.value })
+            ?? FormatUpgrade(formatVersion: .highest)
     }
 }

@@ -9,7 +9,7 @@ import WireProtocol
 
 /// On the loop's thread. Keeps itself alive until `completion` was called, which is once.
 final class PeerRequest: RPCConnectionDelegate {
-    private struct Answer<Value: Decodable>: Decodable {
+    private struct Outcome<Value: Decodable>: Decodable {
         var ok: Bool
         var result: Value?
         var code: String?
@@ -44,7 +44,7 @@ final class PeerRequest: RPCConnectionDelegate {
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let bytes):
-                guard let answer: Answer<Call.Response> = try? AdminJSON.decode(bytes) else {
+                guard let response: Outcome<Call.Response> = try? AdminJSON.decode(bytes) else {
                     return completion(
                         .failure(
                             DatabaseError(
@@ -52,12 +52,13 @@ final class PeerRequest: RPCConnectionDelegate {
                                 "protocol error: cannot decode the response of another controller"))
                     )
                 }
-                if answer.ok, let value = answer.result { return completion(.success(value)) }
-                let code = ErrorCode.allCases.first { "\($0)" == answer.code } ?? .refused
+                if response.ok, let value = response.result { return completion(.success(value)) }
+                let code = ErrorCode.allCases.first { "\($0)" == response.code } ?? .refused
                 completion(
                     .failure(
                         DatabaseError(
-                            code == .unavailable ? .refused : code, answer.message ?? "no answer")))
+                            code == .unavailable ? .refused : code, response.message ?? "no answer")
+                    ))
             }
         }
         request.begin(socket, transport, hello, timeout)

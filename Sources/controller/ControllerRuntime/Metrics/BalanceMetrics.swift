@@ -25,17 +25,17 @@ final class BalanceMetrics: Sendable {
     /// In order of `verdicts`.
     private let checks: [Counter]
 
-    init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
+    init(_ registry: MetricsRegistry, shownBy active: MetricsSwitch) {
         overloaded = registry.gauge(
             "kvcontroller_nodes_overloaded",
             "Overloaded nodes whose load cannot be reduced by rebalancing.",
-            shownBy: acting)
+            shownBy: active)
         budget = registry.gauge(
             "kvcontroller_balance_budget_bytes", "Bytes that balancing may copy per hour.",
-            shownBy: acting)
+            shownBy: active)
         budgetUsed = registry.gauge(
             "kvcontroller_balance_budget_used_bytes", "Bytes used of the hourly balancing budget.",
-            shownBy: acting)
+            shownBy: active)
         checks = Self.verdicts.map {
             registry.counter(
                 "kvcontroller_decision_checks_total",
@@ -45,15 +45,15 @@ final class BalanceMetrics: Sendable {
         registry.collector(
             "kvcontroller_node_cost_cores", .gauge,
             "Estimated CPU cost of a node's requests, as leader and as follower."
-        ) { [self] in acting.isOn ? state.withLock { $0.costs } : [] }
+        ) { [self] in active.isOn ? state.withLock { $0.costs } : [] }
         registry.collector(
             "kvcontroller_imbalance_ratio", .gauge,
             "Load imbalance: the busiest node's CPU cost per unit of weight, divided by the cluster average."
-        ) { [self] in acting.isOn ? state.withLock { $0.imbalance } : [] }
+        ) { [self] in active.isOn ? state.withLock { $0.imbalance } : [] }
         registry.collector(
             "kvcontroller_groups_domain_majority", .gauge,
             "Groups that would lose quorum if one zone or host failed."
-        ) { [self] in acting.isOn ? state.withLock { $0.risks } : [] }
+        ) { [self] in active.isOn ? state.withLock { $0.risks } : [] }
     }
 
     func update(_ controller: Controller) {

@@ -45,7 +45,7 @@ struct ControllerMetrics: Sendable {
     let connections: Gauge
     let clockOffset = ClockOffset()
     /// On while this controller is active. Standbys export nothing about the cluster, because their view is incomplete.
-    private let acting = MetricsSwitch()
+    private let active = MetricsSwitch()
 
     /// Series that come and go with nodes.
     private final class Samples: Sendable {
@@ -75,26 +75,26 @@ struct ControllerMetrics: Sendable {
             "kvcontroller_table_requests_total", "Requests to create or drop a table.")
         proceduresInFlight = registry.gauge(
             "kvcontroller_operations_in_flight", "Operations in progress.",
-            MetricLabel("kind", "table"), shownBy: acting)
+            MetricLabel("kind", "table"), shownBy: active)
         fsyncDuration = registry.histogram(
             "kvcontroller_metadata_fsync_duration_seconds", "Syncs of the metadata log.")
         tickDuration = registry.histogram(
             "kvcontroller_reconcile_duration_seconds", "Duration of one reconciliation pass.")
         lastTick = registry.gauge(
             "kvcontroller_reconcile_last_success_timestamp_seconds",
-            "When the cluster was last checked, in seconds since 1970.", shownBy: acting)
-        operations = OperationMetrics(registry, shownBy: acting)
-        owners = OwnerMetrics(registry, shownBy: acting)
-        balance = BalanceMetrics(registry, shownBy: acting)
+            "When the cluster was last checked, in seconds since 1970.", shownBy: active)
+        operations = OperationMetrics(registry, shownBy: active)
+        owners = OwnerMetrics(registry, shownBy: active)
+        balance = BalanceMetrics(registry, shownBy: active)
         retiredReplicas = registry.gauge(
             "kvcontroller_retired_replicas", "Replaced replicas pending deletion.",
-            shownBy: acting)
+            shownBy: active)
         level = registry.gauge(
             "kv_cluster_level", "Cluster format version, as this controller knows it.")
         irreplaceable = registry.gauge(
             "kvcontroller_replicas_irreplaceable",
             "Replicas for which no replacement node is available if their node fails.",
-            shownBy: acting)
+            shownBy: active)
         storeRecords = registry.gauge(
             "kvcontroller_metadata_records", "Records in the metadata store.")
         storeBytes = registry.gauge(
@@ -102,40 +102,40 @@ struct ControllerMetrics: Sendable {
         restored = registry.gauge(
             "kvcontroller_metadata_restored_timestamp_seconds",
             "When the metadata was last restored from a backup or from the nodes, in seconds since 1970; 0: never.",
-            shownBy: acting)
+            shownBy: active)
         connections = registry.gauge(
             "kvcontroller_connections",
             "Open connections of nodes, routers, tools and controllers.")
-        let (acting, clockOffset) = (acting, clockOffset)
+        let (active, clockOffset) = (active, clockOffset)
         registry.gauge(ClockOffset.metricName, ClockOffset.metricHelp) {
             clockOffset.value(at: EventLoop.monotonicNow()).map { Double($0) / 1e9 }
         }
         nodes = Self.nodeStates.map {
             registry.gauge(
-                "kvcontroller_nodes", "Nodes by state.", MetricLabel("state", $0), shownBy: acting)
+                "kvcontroller_nodes", "Nodes by state.", MetricLabel("state", $0), shownBy: active)
         }
         routers = RouterMember.State.allCases.map {
             registry.gauge(
                 "kvcontroller_router_members", "Registered routers by state.",
-                MetricLabel("state", "\($0)"), shownBy: acting)
+                MetricLabel("state", "\($0)"), shownBy: active)
         }
         let probations = probations
         registry.collector(
             "kvcontroller_node_probation", .gauge, "1 for a node on probation, else 0."
-        ) { acting.isOn ? probations.list.withLock { $0 } : [] }
+        ) { active.isOn ? probations.list.withLock { $0 } : [] }
         let maintenances = maintenances
         registry.collector(
             "kvcontroller_node_maintenance", .gauge, "1 for a node in maintenance, else 0."
-        ) { acting.isOn ? maintenances.list.withLock { $0 } : [] }
+        ) { active.isOn ? maintenances.list.withLock { $0 } : [] }
         groups = Self.groupHealths.map {
             registry.gauge(
                 "kvcontroller_groups", "Groups by health.", MetricLabel("health", $0),
-                shownBy: acting)
+                shownBy: active)
         }
         shards = Self.shardHealths.map {
             registry.gauge(
                 "kvcontroller_shards", "Shards by the health of their group.",
-                MetricLabel("health", $0), shownBy: acting)
+                MetricLabel("health", $0), shownBy: active)
         }
     }
 
@@ -144,9 +144,9 @@ struct ControllerMetrics: Sendable {
         _ controller: Controller, progress: [OperationRecord.Kind: Int], now: Instant,
         wallClock: UInt64
     ) {
-        isLeader.set(controller.isActing ? 1 : 0)
-        hasLeader.set(controller.isActing ? 1 : 0)
-        isServing.set(controller.isActing ? 1 : 0)
+        isLeader.set(controller.isActive ? 1 : 0)
+        hasLeader.set(controller.isActive ? 1 : 0)
+        isServing.set(controller.isActive ? 1 : 0)
         revision.set(Int64(controller.revision.rawValue))
         raise(heartbeats, to: controller.heartbeatCount)
         raise(heartbeatsIgnored, to: controller.heartbeatsIgnoredCount)
@@ -156,7 +156,7 @@ struct ControllerMetrics: Sendable {
         balance.update(controller)
         owners.update(controller, now: now, wallClock: wallClock)
         restored.set(Int64(controller.restoredAt / 1_000))
-        retiredReplicas.set(Int64(controller.leftovers.retired.count))
+        retiredReplicas.set(Int64(controller.pendingDeletions.retired.count))
         proceduresInFlight.set(Int64(controller.proceduresInFlight))
         var nodeCounts = [Int64](repeating: 0, count: Self.nodeStates.count)
         for node in controller.nodes.elements {
@@ -192,14 +192,14 @@ struct ControllerMetrics: Sendable {
         }
         for (gauge, count) in zip(shards, shardCounts) { gauge.set(count) }
         for (gauge, count) in zip(groups, groupCounts) { gauge.set(count) }
-        acting.isOn = controller.isActing
+        active.isOn = controller.isActive
     }
 
     /// Hides the metrics of the cluster, which the next active controller exports.
     func standDown() {
         isServing.set(0)
         isLeader.set(0)
-        acting.isOn = false
+        active.isOn = false
     }
 
     private static let misplaced = 3

@@ -45,25 +45,25 @@ struct OperationMetrics: Sendable {
         let value = Mutex(Counted())
     }
 
-    init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
+    init(_ registry: MetricsRegistry, shownBy active: MetricsSwitch) {
         inFlight = Self.kinds.map { kind in
             registry.gauge(
                 "kvcontroller_operations_in_flight", "Operations in progress.",
-                MetricLabel("kind", "\(kind)"), shownBy: acting)
+                MetricLabel("kind", "\(kind)"), shownBy: active)
         }
         percents = Self.kinds.map { kind in
             registry.gauge(
                 "kvcontroller_operation_progress_percent",
                 "Progress of the oldest running operation; 0 without one.",
-                MetricLabel("kind", "\(kind)"), shownBy: acting)
+                MetricLabel("kind", "\(kind)"), shownBy: active)
         }
         paused = registry.gauge(
             "kvcontroller_operations_paused", "Operations that are paused.",
-            shownBy: acting)
+            shownBy: active)
         proposals = Self.kinds.map { kind in
             registry.gauge(
                 "kvcontroller_proposals", "Operations proposed by rules and not yet applied.",
-                MetricLabel("kind", "\(kind)"), shownBy: acting)
+                MetricLabel("kind", "\(kind)"), shownBy: active)
         }
         ended = Self.kinds.map { kind in
             Self.results.map { result in
@@ -78,10 +78,10 @@ struct OperationMetrics: Sendable {
                 MetricLabel("kind", "\(kind)"), scale: .operations)
         }
         copies = registry.gauge(
-            "kvcontroller_copies", "Shards that are being copied.", shownBy: acting)
+            "kvcontroller_copies", "Shards that are being copied.", shownBy: active)
         copiesThrottled = registry.gauge(
             "kvcontroller_copies_throttled",
-            "Copies slowed down because requests on their nodes take too long.", shownBy: acting)
+            "Copies slowed down because requests on their nodes take too long.", shownBy: active)
         copiedBytes = registry.counter(
             "kvcontroller_copied_bytes_total", "Keys and values copied between groups.")
         copiedRecords = registry.counter(
@@ -90,12 +90,12 @@ struct OperationMetrics: Sendable {
         groupLoads = ranks.map {
             registry.gauge(
                 "kvcontroller_group_requests_per_second",
-                "Requests to the busiest groups, by rank.", $0, shownBy: acting)
+                "Requests to the busiest groups, by rank.", $0, shownBy: active)
         }
         shardLoads = ranks.map {
             registry.gauge(
                 "kvcontroller_shard_requests_per_second",
-                "Requests to the busiest shards, by rank.", $0, shownBy: acting)
+                "Requests to the busiest shards, by rank.", $0, shownBy: active)
         }
     }
 

@@ -20,27 +20,27 @@ struct OwnerMetrics: Sendable {
         let samples = Mutex<[MetricSample]>([])
     }
 
-    init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
+    init(_ registry: MetricsRegistry, shownBy active: MetricsSwitch) {
         shards = Self.states.map {
             registry.gauge(
                 "kvcontroller_leaderless_shards", "Shards of quorum tables.",
-                MetricLabel("state", $0), shownBy: acting)
+                MetricLabel("state", $0), shownBy: active)
         }
         keptWrites = registry.gauge(
             "kvcontroller_kept_writes", "Hints stored for hinted handoff.",
-            shownBy: acting)
+            shownBy: active)
         keptWritesAge = registry.gauge(
             "kvcontroller_kept_writes_age_seconds",
-            "Longest time that a node has held hints; 0 without hints.", shownBy: acting)
+            "Longest time that a node has held hints; 0 without hints.", shownBy: active)
         keptDeletesAge = registry.gauge(
             "kvcontroller_kept_deletes_age_seconds",
             "Age of the oldest tombstone in quorum tables; 0 without one.",
-            shownBy: acting)
+            shownBy: active)
         let awaited = awaited
         registry.collector(
             "kvcontroller_awaited_shards", .gauge,
             "Shards waiting for anti-entropy repair with this node."
-        ) { acting.isOn ? awaited.samples.withLock { $0 } : [] }
+        ) { active.isOn ? awaited.samples.withLock { $0 } : [] }
     }
 
     func update(_ controller: Controller, now: Instant, wallClock: UInt64) {

@@ -14,15 +14,15 @@ struct SecurityMetrics: Sendable {
     private let tokens: Gauge
     let failedLogins: Counter
     /// On while this controller acts.
-    private let acting = MetricsSwitch()
+    private let active = MetricsSwitch()
 
     init(_ registry: MetricsRegistry) {
-        let acting = acting
+        let active = active
         modes = Self.modes.map {
             registry.gauge(
                 "kvcontroller_security_mode",
                 "1 for the cluster's authentication mode: off (open), optional (accept) or required (require).",
-                MetricLabel("mode", $0.name), shownBy: acting)
+                MetricLabel("mode", $0.name), shownBy: active)
         }
         let help = "Requests for certificates."
         admitted = registry.counter(
@@ -32,7 +32,7 @@ struct SecurityMetrics: Sendable {
         failedLogins = registry.counter(
             "kvcontroller_failed_logins_total", "Failed password logins of the console and kvctl.")
         tokens = registry.gauge(
-            "kvcontroller_join_tokens", "Join tokens that can still be used.", shownBy: acting)
+            "kvcontroller_join_tokens", "Join tokens that can still be used.", shownBy: active)
     }
 
     func count(_ result: Result<CertificateGrant?, DatabaseError>) {
@@ -45,8 +45,8 @@ struct SecurityMetrics: Sendable {
             gauge.set(security.state.mode == mode ? 1 : 0)
         }
         tokens.set(Int64(security.tokens.count { $0.use == nil && clock < $0.end }))
-        acting.isOn = true
+        active.isOn = true
     }
 
-    func standDown() { acting.isOn = false }
+    func standDown() { active.isOn = false }
 }

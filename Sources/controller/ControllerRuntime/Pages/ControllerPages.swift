@@ -48,7 +48,7 @@ final class ControllerPages: Sendable {
         let controller = core.controller
         let open = controller?.storedOperations.count { !$0.record.isFinished } ?? 0
         let page =
-            "{\"acting\":\(controller?.isActing ?? false)"
+            "{\"acting\":\(controller?.isActive ?? false)"
             + ",\"connections\":\(sessions.count)"
             + ",\"map_followers\":\(sessions.count(where: \.followsMap))"
             + ",\"requests_waiting\":\(waiting),\"unsent_bytes\":\(unsent)"

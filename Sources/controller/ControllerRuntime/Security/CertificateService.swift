@@ -50,7 +50,7 @@ final class CertificateService {
 
     func receive(_ request: AdmissionRequest, of session: ControllerSession) {
         do throws(DatabaseError) {
-            guard core.isActing, let controller = core.controller else { throw core.notActing }
+            guard core.isActive, let controller = core.controller else { throw core.notActing }
             // The root secret may not yet have reached a controller that has just taken over.
             let signing = controller.security.state.signing?.number ?? 0
             guard signing == 0 || rootSecret.signer != nil else {

@@ -30,7 +30,7 @@ final class RootSecretExchange {
     private lazy var client = RootSecretClient(keyring, loop: core.loop)
     private var keys = DerivedKeys()
     /// The latest response of each other controller, by name.
-    private var responses: [String: (view: SealView, at: Instant)] = [:]
+    private var responses: [String: (view: RootSecretView, at: Instant)] = [:]
 
     init(
         core: CoreDriver, keyring: Keyring, peers: ControllerPeers, dials: DialThrottle,
@@ -45,11 +45,12 @@ final class RootSecretExchange {
 
     /// The keys of the CAs that this controller can sign for, by CA number.
     var signers: [UInt32: Signer] {
-        let (secret, authorities) = (keyring.seal ?? [], keyring.state.authorities)
+        let (secret, authorities) = (keyring.rootSecret ?? [], keyring.state.authorities)
         if keys.secret != secret || keys.authorities != authorities {
             keys = DerivedKeys(secret: secret, authorities: authorities)
             for authority in authorities {
-                keys.signers[authority.number] = RootSecret.signer(for: authority, seal: secret)
+                keys.signers[authority.number] = RootSecret.signer(
+                    for: authority, rootSecret: secret)
             }
         }
         return keys.signers
@@ -59,12 +60,12 @@ final class RootSecretExchange {
     var signer: Signer? { keyring.state.signing.flatMap { signers[$0.number] } }
 
     /// Nil for a controller that has not responded over TLS.
-    func status(ofController name: String) -> SealView? {
+    func status(ofController name: String) -> RootSecretView? {
         name == core.name ? ownStatus() : responses[name]?.view
     }
 
-    private func ownStatus() -> SealView {
-        SealView(name: core.name, number: keyring.state.number, signs: signers.keys.sorted())
+    private func ownStatus() -> RootSecretView {
+        RootSecretView(name: core.name, number: keyring.state.number, signs: signers.keys.sorted())
     }
 
     /// Sends the root secret to controllers that cannot sign for all CAs that this one can, and
@@ -82,28 +83,28 @@ final class RootSecretExchange {
             guard dials.mayDial(identity, now: core.loop.now) else { continue }
             dials.begin(identity)
             peers.send(
-                API.ShareRootSecret(secret: HexText.encode(keyring.seal ?? [])), to: view.rpc,
+                API.ShareRootSecret(secret: HexText.encode(keyring.rootSecret ?? [])), to: view.rpc,
                 timeout: Self.requestTimeout, over: client.transport
-            ) { [weak self] (result: Result<SealView, DatabaseError>) in
+            ) { [weak self] (result: Result<RootSecretView, DatabaseError>) in
                 guard let self else { return }
-                let answer = (try? result.get()).flatMap { $0.name == identity.name ? $0 : nil }
-                dials.end(identity, succeeded: answer != nil, now: core.loop.now)
-                if let answer { responses[identity.name] = (answer, core.loop.now) }
+                let response = (try? result.get()).flatMap { $0.name == identity.name ? $0 : nil }
+                dials.end(identity, succeeded: response != nil, now: core.loop.now)
+                if let response { responses[identity.name] = (response, core.loop.now) }
             }
         }
     }
 
     /// Discards the secrets of retired CAs.
     func trim(to state: SecurityState) {
-        guard let seal = keyring.seal, seal.count > RootSecret.secretByteCount,
+        guard let rootSecret = keyring.rootSecret, rootSecret.count > RootSecret.secretByteCount,
             state.authorities.count == 1
         else { return }
-        let needed = RootSecret.trimmed(seal, to: state.authorities)
-        if needed != seal { store(needed) }
+        let needed = RootSecret.trimmed(rootSecret, to: state.authorities)
+        if needed != rootSecret { store(needed) }
     }
 
-    private func store(_ seal: Bytes) {
-        do throws(DatabaseError) { try keyring.store(seal: seal) } catch {
+    private func store(_ rootSecret: Bytes) {
+        do throws(DatabaseError) { try keyring.store(rootSecret: rootSecret) } catch {
             log.warning("cannot store the CA root secret", [LogField("reason", error.message)])
         }
     }
@@ -119,9 +120,9 @@ final class RootSecretExchange {
                     + "the CA root secret")
         }
         let offered = try HexText.decode(call.request.secret)
-        let own = keyring.seal ?? []
-        let seal = RootSecret.joined(own, with: offered, for: keyring.state.authorities)
-        if seal != own { try keyring.store(seal: seal) }
+        let own = keyring.rootSecret ?? []
+        let rootSecret = RootSecret.joined(own, with: offered, for: keyring.state.authorities)
+        if rootSecret != own { try keyring.store(rootSecret: rootSecret) }
         call.succeed(ownStatus())
     }
 }

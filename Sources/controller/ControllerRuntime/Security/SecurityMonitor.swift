@@ -60,7 +60,7 @@ final class SecurityMonitor {
     func check() {
         readState()
         rootSecret.exchange()
-        guard core.isActing, let controller = core.controller else {
+        guard core.isActive, let controller = core.controller else {
             (verifiedNodes, unauthenticated) = ([], [:])
             return
         }
@@ -124,7 +124,7 @@ final class SecurityMonitor {
                 identity: identity, isUp: daemon.isUp,
                 taken: known.map(\.securityConfirmed).max() ?? 0,
                 takesTLS: daemon.kind == .router || verifiedNodes.contains(identity),
-                hasSeal: false, isPlain: known.contains { $0.connection.speaker == .nobody })
+                hasRootSecret: false, isPlain: known.contains { $0.connection.speaker == .nobody })
             guard daemon.kind == .controller else {
                 // A daemon that has a certificate accepts TLS.
                 if !known.isEmpty, !member.isPlain { member.takesTLS = true }
@@ -141,7 +141,7 @@ final class SecurityMonitor {
             member.taken = view?.number ?? 0
             member.takesTLS = view != nil
             // The secret of a CA that is being retired may be lost.
-            member.hasSeal = state.authorities.allSatisfy {
+            member.hasRootSecret = state.authorities.allSatisfy {
                 $0.number == 0 || $0.phase == .leaving || view?.signs.contains($0.number) == true
             }
             return member

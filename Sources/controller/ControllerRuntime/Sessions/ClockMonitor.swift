@@ -24,9 +24,9 @@ final class ClockMonitor {
 
     /// Called twice a second.
     func compare() {
-        let standing = core.standing
-        if standing.isActing { offset.takeOwn(now: core.loop.now) }
-        let wanted = standing.isActing ? "" : standing.address
+        let role = core.role
+        if role.isActive { offset.takeOwn(now: core.loop.now) }
+        let wanted = role.isActive ? "" : role.address
         if link?.address != wanted {
             link?.close()
             link = (try? SocketAddress.parse(wanted)).map {

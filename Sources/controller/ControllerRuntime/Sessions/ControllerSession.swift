@@ -82,22 +82,22 @@ final class ControllerSession: RPCConnectionDelegate {
     }
 
     /// Daemons of the first release do not. If sent the role again, they would register and ask for the map again.
-    var knowsFormatVersions: Bool { connection.peer.map { $0.levels != .first } ?? false }
+    var knowsFormatVersions: Bool { connection.peer.map { $0.formatVersions != .first } ?? false }
 
     // MARK: Sending
 
     /// Tells a node or router whether this controller is active. A standby serves no map and accepts no registration.
     func sendRole(of core: CoreDriver) {
         guard let role = connection.peer?.role, role == .node || role == .router else { return }
-        var standing = core.standing
-        if !knowsFormatVersions { standing.levels = nil }
-        standing.takesClientHeat = role == .router
-        if role == .node { standing.copyRate = core.controller?.copyRateLimit }
-        if !standing.isActing {
+        var controllerRole = core.role
+        if !knowsFormatVersions { controllerRole.formatVersions = nil }
+        controllerRole.takesClientHeat = role == .router
+        if role == .node { controllerRole.copyRate = core.controller?.copyRateLimit }
+        if !controllerRole.isActive {
             (followsMap, waitsForMap) = (false, false)
-            for (_, _, token) in popHeld() { answer(token, core.notActing) }
+            for (_, _, token) in popHeld() { respond(token, core.notActing) }
         }
-        connection.send(.standing) { standing.encode(into: &$0) }
+        connection.send(.standing) { controllerRole.encode(into: &$0) }
     }
 
     func popHeld() -> [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] {
@@ -106,7 +106,7 @@ final class ControllerSession: RPCConnectionDelegate {
         return taken
     }
 
-    func answer(_ token: UInt32, _ error: DatabaseError?) {
+    func respond(_ token: UInt32, _ error: DatabaseError?) {
         connection.send(.tableResponse) { writer in
             writer.write(token)
             writer.write(error)
@@ -116,7 +116,7 @@ final class ControllerSession: RPCConnectionDelegate {
     /// Does nothing unless the peer is a node or router that supports authentication.
     func send(_ state: SecurityState) {
         guard let peer = connection.peer, peer.role == .node || peer.role == .router,
-            peer.levels.highest >= FormatVersion.authentication.rawValue, state.number > 0
+            peer.formatVersions.highest >= FormatVersion.authentication.rawValue, state.number > 0
         else { return }
         let visible = peer.role == .router ? state : state.withoutPasswords
         connection.send(.security) { visible.encode(into: &$0) }

@@ -59,10 +59,10 @@ final class FrameDispatcher: ControllerSessionDelegate {
                 register(local)
             }
         }
-        if core.controller?.isActing != true || session.knowsFormatVersions {
+        if core.controller?.isActive != true || session.knowsFormatVersions {
             session.sendRole(of: core)
         }
-        if let controller = core.controller, controller.isActing {
+        if let controller = core.controller, controller.isActive {
             session.send(controller.security.state)
         }
         // Quotas precede the map, so that a new router enforces them from its first command.
@@ -94,10 +94,12 @@ final class FrameDispatcher: ControllerSessionDelegate {
         switch kind {
         case .register:
             // A node registers again when this controller announces that it is active.
-            guard core.controller?.isActing == true else { return }
+            guard core.controller?.isActive == true else { return }
             var registration = try NodeRegistration(from: &reader)
             if let peer = connection.peer {
-                (registration.version, registration.levels) = (peer.version, peer.levels)
+                (registration.version, registration.formatVersions) = (
+                    peer.version, peer.formatVersions
+                )
             }
             if case .member(let identity) = connection.speaker, identity.name != registration.name {
                 throw DatabaseError(
@@ -130,7 +132,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
                 throw DatabaseError(.malformed, "protocol error: only routers report transactions")
             }
             let report = try LinkReport(from: &reader)
-            if core.controller?.isActing == true { core.step(.transactionLinks(report.links)) }
+            if core.controller?.isActive == true { core.step(.transactionLinks(report.links)) }
         case .telemetry:
             guard let daemonName = session.daemonName else {
                 throw DatabaseError(
@@ -201,7 +203,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
 extension CoreDriver {
     /// Tells the core which routers are connected and responsive.
     func observeRouters(in sessions: SessionTable) {
-        guard controller?.isActing == true else { return }
+        guard controller?.isActive == true else { return }
         let now = loop.now
         let routers = sessions.values.filter { !$0.isSilent(now: now) }.compactMap(
             sessions.router(on:))

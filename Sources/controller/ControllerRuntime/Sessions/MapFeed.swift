@@ -47,7 +47,7 @@ final class MapFeed {
     }
 
     func watch(_ session: ControllerSession, from revision: Revision, _ scope: MapScope) {
-        guard let controller = core.controller, controller.isActing else {
+        guard let controller = core.controller, controller.isActive else {
             return session.sendRole(of: core)
         }
         session.mapScope = scope
@@ -63,7 +63,7 @@ final class MapFeed {
     /// Sends the map to all sessions that wait for it, now or once it is encoded.
     private func sendWholeMap(_ scope: MapScope) {
         let waiting = sessions.values.filter { $0.waitsForMap && $0.mapScope == scope }
-        guard let controller = core.controller, controller.isActing, !waiting.isEmpty else {
+        guard let controller = core.controller, controller.isActive, !waiting.isEmpty else {
             return
         }
         usedAt = core.loop.now

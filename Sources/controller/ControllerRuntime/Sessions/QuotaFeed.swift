@@ -33,12 +33,13 @@ final class QuotaFeed {
     }
 
     func sendShares() {
-        guard core.controller?.isActing == true, let quotas = core.controller?.quotas.stored else {
+        guard core.controller?.isActive == true, let quotas = core.controller?.quotas.stored else {
             return
         }
         let routers = sessions.values.filter { session in
             guard let peer = session.connection.peer else { return false }
-            return peer.role == .router && peer.levels.highest >= FormatVersion.quotas.rawValue
+            return peer.role == .router
+                && peer.formatVersions.highest >= FormatVersion.quotas.rawValue
         }
         for (router, shares) in updates(of: quotas, for: routers, now: core.loop.now) {
             router.connection.send(.quotaShares) { writer in

@@ -74,7 +74,7 @@ extension ControllerServerSettings {
         core.nodeDownAfter = settings.duration("node.down.after")
         core.repairs = settings.string("repair") == "auto"
         core.repairAfter = settings.duration("repair.after")
-        core.illAfter = settings.duration("ill.after")
+        core.degradedAfter = settings.duration("ill.after")
         core.allowsHandovers = settings.string("moves.handover") == "auto"
         core.detectsGrayFailures = settings.string("gray.detection") == "auto"
         checksTraffic = settings.string("traffic.detection") == "auto"
@@ -121,7 +121,7 @@ extension ControllerServerSettings {
         keyring = try KeyringSettings(settings, Identity(.controller, name), data: [data])
         keyring.addHosts(
             try settings.address("listen.admin"), try settings.address("announce.admin"))
-        keyring.seal = settings.optionalString("security.seal")
+        keyring.rootSecretFile = settings.optionalString("security.seal")
         keyring.foundsClosed =
             settings.string("security.mode") == SecurityMode.require.name && knownName == nil
         // Others may keep their metadata in the same etcd.

@@ -63,7 +63,7 @@ final class UpgradeCoordinator {
 
     /// The routers that the metadata may lack. Below format version 6 it stores none, so remembered ones count too.
     var unstoredRouters: [Hello] {
-        core.backend.formatUpgrade.level >= .routerMembers
+        core.backend.formatUpgrade.formatVersion >= .routerMembers
             ? sessions.routers : versions.routers.values.map(\.hello)
     }
 
@@ -72,13 +72,13 @@ final class UpgradeCoordinator {
     /// Must be called at least twice a second.
     func check() {
         let upgrade = core.backend.formatUpgrade
-        versionGauge.set(Int64(upgrade.level.rawValue))
+        versionGauge.set(Int64(upgrade.formatVersion.rawValue))
         markCopy()
         for session in sessions.values { session.connection.closeIfOlder(than: upgrade.admitted) }
         let now = core.loop.now
         versions.record(
             sessions.routers, keeping: core.controller?.upgradeWait ?? defaultWait, now: now)
-        guard core.isActing else { return }
+        guard core.isActive else { return }
         // This precedes the step, because a cluster can be created with authentication only during its bootstrap.
         if upgrade.isFounding { offerSecurity() }
         if upgrade.closing != nil { askForMarks() }
@@ -132,7 +132,7 @@ final class UpgradeCoordinator {
             let marker = isOwn ? peers.metadataRaft?.marked : marked[view.name] ?? 0
             return FormatUpgrade.Daemon(
                 kind: .controller, name: view.name, version: greeting?.version ?? "",
-                levels: greeting?.levels, isUp: view.reachable,
+                formatVersions: greeting?.formatVersions, isUp: view.reachable,
                 // In etcd the metadata carry the mark themselves.
                 marked: peers.metadataRaft == nil ? nil : marker)
         }
@@ -152,7 +152,8 @@ final class UpgradeCoordinator {
         versions.routers.sorted { $0.key < $1.key }.map { _, router in
             FormatUpgrade.Daemon(
                 kind: .router, name: router.hello.name, version: router.hello.version,
-                levels: router.hello.levels, isUp: router.seenAt == now, marked: nil)
+                formatVersions: router.hello.formatVersions, isUp: router.seenAt == now, marked: nil
+            )
         }
     }
 }

@@ -48,7 +48,7 @@ struct DataBackupVerbs {
     func pinRecoveryPoint(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
         let note = call.request.value ?? ""
         let ends = call.request.enabled == false
-        let moment =
+        let recoveryPoint =
             ends
             ? try RecoveryPointParser.current.sequencer(call.request.at)
             : try RecoveryPointParser.current.pastSequencer(call.request.at)
@@ -59,18 +59,19 @@ struct DataBackupVerbs {
         backup.change("keep-moment") { () throws(DatabaseError) -> JSONValue in
             var known = try archive.load()
             let before = known.kept.count
-            known.kept.removeAll { $0.moment == moment }
+            known.kept.removeAll { $0.recoveryPoint == recoveryPoint }
             guard !ends || known.kept.count < before else {
                 throw DatabaseError(
                     .refused, "no such recovery point is kept; see: kvctl backup points")
             }
             if !ends {
-                if let oldest = known.oldest, moment < oldest {
+                if let oldest = known.oldest, recoveryPoint < oldest {
                     throw DatabaseError(
                         .refused,
-                        "the backup does not cover \(moment.utc): it begins at \(oldest.utc)")
+                        "the backup does not cover \(recoveryPoint.utc): it begins at \(oldest.utc)"
+                    )
                 }
-                known.kept.append(PinnedRecoveryPoint(moment: moment, note: note))
+                known.kept.append(PinnedRecoveryPoint(recoveryPoint: recoveryPoint, note: note))
             }
             try archive.store(catalogue: known)
             return JSONValue(encoding: NothingView())

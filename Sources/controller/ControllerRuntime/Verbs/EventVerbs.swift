@@ -42,7 +42,7 @@ struct EventVerbs {
                     && words.areIn(entry)
             }
             call.succeed(
-                StoryView(
+                TimelineView(
                     entries: found.suffix(limit).map { views.view($0) },
                     omitted: max(0, found.count - limit), words: call.request.words))
         }

@@ -26,11 +26,12 @@ struct KeyReadVerbs {
                 .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
         }
         let liveTables = controller.tables.elements.filter { $0.state == .active }
-        let (moment, deletion) = try RecoveryPointParser.current.recoveryPoint(
+        let (recoveryPoint, deletion) = try RecoveryPointParser.current.recoveryPoint(
             call.request.at, live: liveTables.first { $0.database == database }?.id)
         let query = ArchivedKeys.Query(
             database: database,
-            pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)), moment: moment,
+            pattern: try GlobPattern(validating: Bytes(call.request.pattern.utf8)),
+            recoveryPoint: recoveryPoint,
             deletion: deletion, isTime: deletion == nil && Sequencer(call.request.at) == nil,
             cluster: controller.cluster,
             liveTables: liveTables,
@@ -48,10 +49,10 @@ struct KeyReadVerbs {
         }
         let point = deletion.map { "before the last \($0.kind.rawValue) up to" } ?? "as of"
         context.audit.finish(
-            nil, call.token, of: call.caller.id, done: "keys \(point) \(moment.utc)")
+            nil, call.token, of: call.caller.id, done: "keys \(point) \(recoveryPoint.utc)")
         call.succeed(
             KeyReadView(
-                moment: deletion == nil ? "\(moment)" : call.request.at,
+                moment: deletion == nil ? "\(recoveryPoint)" : call.request.at,
                 isRestricted: permissions?.everywhere.contains(.read) == false)
         )
     }

@@ -41,7 +41,7 @@ struct MetadataBackupVerbs {
 
     func showBackedUpState(_ call: APICall<API.ShowBackup>) throws(DatabaseError) {
         let text = call.request.at ?? BackupPoint.newest.text
-        guard let moment = BackupPoint(text) else {
+        guard let recoveryPoint = BackupPoint(text) else {
             throw DatabaseError(
                 .invalidRequest,
                 "the argument 'at' must be newest, revision:N or time:MILLISECONDS, not "
@@ -49,7 +49,7 @@ struct MetadataBackupVerbs {
         }
         try start(call) { (archive, progress) throws(DatabaseError) in
             let state = try archive.state(
-                at: moment, now: EventLoop.wallClockMillis()
+                at: recoveryPoint, now: EventLoop.wallClockMillis()
             ) { progress.set(done: $0, total: $1) }
             return try BackupContentsView(state, destination: archive.destination.description)
         }

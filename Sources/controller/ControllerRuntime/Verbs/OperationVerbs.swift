@@ -38,7 +38,7 @@ struct OperationVerbs {
         try OperationRehearsal.run(request, on: views.controller, now: views.now)
         // Only an undivided `_keys` can have pages that a split would separate from their keys.
         guard plan.verb == API.Split.endpoint.verb, let shard = plan.basis.shards.first,
-            shard.table == Table.ofNames, shard.start.isEmpty, shard.end == nil
+            shard.table == Table.keyspace, shard.start.isEmpty, shard.end == nil
         else { return call.succeed(plan: plan) }
         splitChecks.check(ShardID(shard.id)) { verdict in
             switch verdict {

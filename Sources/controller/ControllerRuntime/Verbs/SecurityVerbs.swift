@@ -36,14 +36,15 @@ struct SecurityVerbs {
     func acceptCertificates(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
         let controller = try context.controller()
         // Checked before a CA root secret is generated.
-        guard controller.level >= .authentication || controller.rise.isFounding else {
+        guard controller.formatVersion >= .authentication || controller.formatUpgrade.isFounding
+        else {
             throw DatabaseError(
                 .refused,
-                "certificates need format version 3, but the cluster is at \(controller.level.rawValue): see "
+                "certificates need format version 3, but the cluster is at \(controller.formatVersion.rawValue): see "
                     + "kvctl upgrade status")
         }
         guard controller.security.state.signing == nil else { return submit(.accept(nil), call) }
-        if keyring.seal == nil { try keyring.store(seal: RootSecret.generate()) }
+        if keyring.rootSecret == nil { try keyring.store(rootSecret: RootSecret.generate()) }
         submit(.accept(try authority(.signing, controller.security)), call)
     }
 
@@ -63,7 +64,8 @@ struct SecurityVerbs {
         _ phase: CertificateAuthority.Phase, _ security: Security
     ) throws(DatabaseError) -> CertificateAuthority {
         let number = security.nextAuthority
-        guard let signer = keyring.seal.flatMap({ RootSecret.newest($0, number: number) }) else {
+        guard let signer = keyring.rootSecret.flatMap({ RootSecret.newest($0, number: number) })
+        else {
             throw missingRootSecret
         }
         return CertificateAuthority(number: number, phase, certificate: signer.certificate.der)
@@ -105,7 +107,7 @@ struct SecurityVerbs {
         }
         let controller = try context.controller()
         guard
-            controller.level < .authentication || controller.security.state.number > 0
+            controller.formatVersion < .authentication || controller.security.state.number > 0
                 || controller.securityInForce.mode == .open
         else {
             throw DatabaseError(
@@ -140,7 +142,7 @@ struct SecurityVerbs {
         // Checked before a new secret is generated.
         if let objection = security.objectionToExchange(lost: lost) { throw objection }
         if call.request.to == "new-seal" {
-            try keyring.store(seal: (keyring.seal ?? []) + RootSecret.generate())
+            try keyring.store(rootSecret: (keyring.rootSecret ?? []) + RootSecret.generate())
         } else if rootSecret.signer == nil {
             throw missingRootSecret
         }

@@ -61,7 +61,7 @@ final class SplitChecks {
             let connection = node.connection.flatMap({ sessions[$0]?.connection }),
             let peer = connection.peer
         else { return retry(id) }
-        guard peer.levels.highest >= FormatVersion.shardInspection.rawValue else {
+        guard peer.formatVersions.highest >= FormatVersion.shardInspection.rawValue else {
             return finish(id, .unknown)
         }
         let message = NodeCommands(

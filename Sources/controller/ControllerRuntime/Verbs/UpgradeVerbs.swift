@@ -10,7 +10,7 @@ struct UpgradeVerbs {
     let sessions: SessionTable
 
     func showUpgrade(_ call: APICall<API.UpgradeStatus>) throws(DatabaseError) {
-        call.succeed(try context.views().upgrade(acting: context.core.name))
+        call.succeed(try context.views().upgrade(activeController: context.core.name))
     }
 
     func finishUpgrade(_ call: APICall<API.FinishUpgrade>) throws(DatabaseError) {

@@ -36,7 +36,7 @@ final class WhatIfVerbs {
 
     func copyCluster(_ call: APICall<API.CopyCluster>) throws(DatabaseError) {
         let (copy, census) = try clusterCopy()
-        copies.answer(call) { () throws(DatabaseError) -> Bytes in
+        copies.respond(call) { () throws(DatabaseError) -> Bytes in
             let plain = try copy().encode()
             let packed = try Zstd.compress(plain)
             return AdminJSON.encode(
@@ -44,7 +44,8 @@ final class WhatIfVerbs {
                     result: ClusterCopyView(
                         copy: Data(packed).base64EncodedString(), bytes: plain.count,
                         controllers: census.names,
-                        acting: census.acting, live: census.live, needed: census.needed,
+                        activeController: census.activeController, live: census.live,
+                        needed: census.needed,
                         leaderless: census.leaderless.isEmpty
                             ? nil : JSONValue(encoding: census.leaderless))))
         }
@@ -68,11 +69,11 @@ final class WhatIfVerbs {
         // A new request from the same page cancels its previous one.
         page.flatMap { pending[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
-            try ForecastProcess.answer(order, for: cancellation, until: deadline, about: copy)
+            try ForecastProcess.response(order, for: cancellation, until: deadline, about: copy)
         } _: { [log, weak self] result in
             if let page, self?.pending[page] === cancellation { self?.pending[page] = nil }
             switch result {
-            case .success(let json): call.caller.answer(call.token, json)
+            case .success(let json): call.caller.reply(call.token, json)
             case .failure(let error):
                 // Other errors are faults of the request.
                 if error.code == .unavailable {
@@ -97,7 +98,7 @@ final class WhatIfVerbs {
         // Controllers that keep the metadata in etcd need no majority of their own.
         let needed = peers.metadataRaft == nil ? 1 : names.count / 2 + 1
         let census = ControllerCensus(
-            names: names, acting: own, live: live, needed: needed,
+            names: names, activeController: own, live: live, needed: needed,
             leaderless: controller.leaderlessGroups)
         // What is captured here shares its memory with the originals.
         return (
@@ -119,7 +120,7 @@ private final class ClusterCopies {
     func close() { jobs.close() }
 
     /// `make` returns the whole response.
-    func answer(
+    func respond(
         _ call: APICall<API.CopyCluster>,
         _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes
     ) {
@@ -130,7 +131,7 @@ private final class ClusterCopies {
             waiting = []
             for call in calls {
                 switch result {
-                case .success(let json): call.caller.answer(call.token, json)
+                case .success(let json): call.caller.reply(call.token, json)
                 case .failure(let error): call.fail(error)
                 }
             }
@@ -147,22 +148,22 @@ extension Controller {
                 held[status.group, default: []].insert(shard.table)
             }
         }
-        func live(_ places: [Placement]) -> [String] {
-            places.compactMap { nodes[$0.node] }.filter(\.isLive).map(\.record.name)
+        func live(_ placements: [Placement]) -> [String] {
+            placements.compactMap { nodes[$0.node] }.filter(\.isLive).map(\.record.name)
         }
         return groups.elements.compactMap { group in
             guard let ids = held[group.record.id] else { return nil }
             let tables = ids.sorted().compactMap { id -> LeaderlessGroup.Table? in
                 guard let table = self.tables[id],
-                    let terms = table.quorum?.among(group.record.placements.count)
+                    let policy = table.quorum?.among(group.record.placements.count)
                 else { return nil }
                 return LeaderlessGroup.Table(
-                    name: table.name, reads: terms.reads, writes: terms.writes,
-                    isSloppy: terms.isSloppy)
+                    name: table.name, reads: policy.reads, writes: policy.writes,
+                    isSloppy: policy.isSloppy)
             }
             return LeaderlessGroup(
                 id: group.record.id.rawValue, tables: tables, owners: live(group.record.placements),
-                substitutes: live(group.substitutes), copies: group.wanted)
+                hintReplicas: live(group.hintReplicas), copies: group.wanted)
         }
     }
 }

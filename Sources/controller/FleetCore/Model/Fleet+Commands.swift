@@ -29,7 +29,7 @@ extension Fleet {
     {
         switch action {
         case .createReplica(let group, let replica):
-            if group.isLed, groups[group.id] == nil {
+            if group.isRaftGroup, groups[group.id] == nil {
                 groups.set(SimulatedGroup(group.id, voters: group.placements), for: group.id)
             }
             let disk = group.placements.first { $0.replica == replica }?.disk ?? 0
@@ -57,7 +57,7 @@ extension Fleet {
             try elect(replica, of: id, term: term, on: node)
         case .createShard(let shard, _): _ = try ledGroup(shard.group, on: node)
         case .dropShard(let shard):
-            guard nodes[node].replica(of: shard.group)?.isLed != false else { return }
+            guard nodes[node].replica(of: shard.group)?.isRaftGroup != false else { return }
             _ = try ledGroup(shard.group, on: node)
             groups.update(shard.group) {
                 $0.imports.removeAll { $0.shard.id == shard.id && $0.shard.epoch <= shard.epoch }
@@ -118,7 +118,7 @@ extension Fleet {
     // MARK: The log
 
     private mutating func mark(_ id: GroupID, on node: Int) throws(DatabaseError) {
-        guard nodes[node].replica(of: id)?.isLed != false else { return }
+        guard nodes[node].replica(of: id)?.isRaftGroup != false else { return }
         for member in try writableGroup(id, on: node).members {
             guard let host = indexOfNode[member.node], !nodes[host].isDeaf else { continue }
             nodes[host].updateReplica(of: id) { $0.log.lastIndex = $0.log.lastIndex.next() }

@@ -87,11 +87,11 @@ extension Fleet {
         }
         for var group in groups.elements where !group.learners.isEmpty || !group.imports.isEmpty {
             for index in group.learners.indices where !group.learners[index].copy.isWhole(now) {
-                let place = group.learners[index].place
-                let percent = intakePercent(of: place, in: group)
+                let placement = group.learners[index].place
+                let percent = intakePercent(of: placement, in: group)
                 advances.append(
                     CopyAdvance(
-                        group: group.id, subject: .replica(place.replica, on: place.node),
+                        group: group.id, subject: .replica(placement.replica, on: placement.node),
                         bytes: advance(&group.learners[index].copy, atPercent: percent)))
             }
             let percent = servedPercent(of: group)

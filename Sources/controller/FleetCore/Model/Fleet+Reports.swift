@@ -65,7 +65,7 @@ extension Fleet {
     private func report(
         of replica: SimulatedReplica, in group: SimulatedGroup, on node: Int
     ) -> ReplicaReport {
-        guard replica.isLed else {
+        guard replica.isRaftGroup else {
             return ReplicaReport(
                 group: group.id, replica: replica.id, role: .leaderless, state: .active,
                 term: .none,

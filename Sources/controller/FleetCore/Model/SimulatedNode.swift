@@ -53,12 +53,12 @@ public struct SimulatedNode: Sendable {
         bytesBefore = disks.map { _ in 0 }
     }
 
-    public func registration(level: FormatVersion) -> NodeRegistration {
+    public func registration(formatVersion: FormatVersion) -> NodeRegistration {
         var registration = NodeRegistration(
             node: id, cluster: cluster, incarnation: incarnation, name: name,
             rpcAddress: rpcAddress, adminAddress: adminAddress, zone: zone, isSpare: isSpare,
             diskPaths: disks.map(\.path))
-        registration.levels = .own(from: level)
+        registration.formatVersions = .own(from: formatVersion)
         return registration
     }
 
@@ -112,18 +112,18 @@ public struct SimulatedNode: Sendable {
 
     /// The disks, given what the replicas on each have now.
     func disks(holding bytes: [UInt64]) -> [DiskReport] {
-        disks.indices.map { place in
+        disks.indices.map { index in
             // Disks on one file system share its free space.
-            let system = disks[place].fileSystem
+            let system = disks[index].fileSystem
             let sharing = disks.indices.filter {
-                $0 == place || system != 0 && disks[$0].fileSystem == system
+                $0 == index || system != 0 && disks[$0].fileSystem == system
             }
-            let before = sharing.reduce(disks[place].freeBytes) { $0 + bytesBefore[$1] }
+            let before = sharing.reduce(disks[index].freeBytes) { $0 + bytesBefore[$1] }
             let taken = sharing.reduce(UInt64(0)) { $0 + bytes[$1] }
-            var disk = disks[place]
+            var disk = disks[index]
             disk.freeBytes = isFull ? 0 : min(before - min(taken, before), disk.totalBytes)
-            let data = disk.dataBytes + bytes[place]
-            disk.dataBytes = data - min(data, bytesBefore[place])
+            let data = disk.dataBytes + bytes[index]
+            disk.dataBytes = data - min(data, bytesBefore[index])
             if hasFailedDisks { disk.state = .failed }
             if disk.state == .healthy, disk.totalBytes > 0,
                 disk.freeBytes < min(Self.roomMin, disk.totalBytes / 32)

@@ -17,7 +17,7 @@ public struct SimulatedReplica: Sendable {
     public let group: GroupID
     public let engine: EngineKind
     /// False for a replica of quorum tables.
-    public let isLed: Bool
+    public let isRaftGroup: Bool
     /// Index of the data directory.
     let disk: UInt8
     public internal(set) var log = SimulatedLog()
@@ -28,7 +28,7 @@ public struct SimulatedReplica: Sendable {
         self.id = id
         self.group = group.id
         engine = group.engine
-        isLed = group.isLed
+        isRaftGroup = group.isRaftGroup
         self.disk = disk
     }
 

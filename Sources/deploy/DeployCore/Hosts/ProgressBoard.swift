@@ -51,7 +51,7 @@ public struct ProgressBoard: Sendable {
         if step.isLogged { unprinted.append(line(step, now: now)) }
     }
 
-    public mutating func note(_ line: String) { unprinted.append(line) }
+    public mutating func record(_ line: String) { unprinted.append(line) }
 
     /// Nil if nothing has changed since the previous frame.
     public mutating func nextFrame(now: Instant) -> (finished: [String], live: [String])? {

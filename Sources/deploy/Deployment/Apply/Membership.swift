@@ -160,7 +160,7 @@ extension Membership: DecommissionClient {
 
     /// The step of the plan already says what is happening.
     func log(_ message: String) {}
-    func warn(_ message: String) { progress.note(message) }
+    func warn(_ message: String) { progress.record(message) }
 }
 
 extension DeployError: DecommissionFailure {

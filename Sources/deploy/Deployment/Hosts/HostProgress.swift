@@ -64,7 +64,7 @@ public final class HostProgress: Sendable {
         display.change { board, _ in board.update(host, detail: detail) }
     }
 
-    public func note(_ line: String) { display.change { board, _ in board.note(line) } }
+    public func record(_ line: String) { display.change { board, _ in board.record(line) } }
 
     private func show<Value, Failure>(
         _ host: String, _ title: String, isLogged: Bool, _ body: () throws(Failure) -> Value

@@ -117,7 +117,7 @@ public struct PackageChange: Sendable {
         }
         let lacking = isKept.filter { !$0.value }.keys.sorted()
         guard !lacking.isEmpty else { return }
-        fleet.progress.note(
+        fleet.progress.record(
             "the packages of \(point.build.version) are not available on \(lacking.joined(separator: ", ")); "
                 + "a rollback will need --packages DIR")
     }

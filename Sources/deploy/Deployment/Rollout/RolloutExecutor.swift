@@ -67,7 +67,7 @@ public struct RolloutExecutor: Sendable {
             case let label?: try? fleet.progress.activity(label.host, label.title, complete)
             }
             if stop == nil, let label, let detail = rollout.detail {
-                fleet.progress.note("\(label.host): \(detail)")
+                fleet.progress.record("\(label.host): \(detail)")
             }
         }
         return stop

@@ -36,7 +36,7 @@ struct SSHLogin: Sendable {
         }
         try exchange([], or: .unreachable, within: prompts ? Self.promptTime : nil)
         process.takeDiagnostics()
-        let answer = try exchange(
+        let response = try exchange(
             Self.line(
                 """
                 if [ "$(id -u)" = 0 ]; then echo \(marker)root
@@ -44,7 +44,7 @@ struct SSHLogin: Sendable {
                 elif sudo -n /bin/sh -c : </dev/null; then echo \(marker)sudo
                 else echo \(marker)password; fi
                 """), or: .unreachable)
-        privilege = Privilege(rawValue: answer) ?? .missingSudo
+        privilege = Privilege(rawValue: response) ?? .missingSudo
     }
 
     var needsPassword: Bool { privilege == .password }

@@ -60,7 +60,7 @@ public struct IOBudget: Sendable {
 
     /// The load of this node.
     public private(set) var load = PeerLoad()
-    private var pace = IORateController()
+    private var rateLimiter = IORateController()
     private var accounts = IOClass.allCases.map { _ in Account() }
     private var served = Meter()
     private var lastPeer = (strain: UInt32(0), until: Instant.origin)
@@ -89,7 +89,7 @@ public struct IOBudget: Sendable {
     /// Called every `LatencyWindow.slice` with this node's strain.
     public mutating func advance(strain: UInt32, now: Instant) {
         load = PeerLoad(strain: strain, limit: load.limit)
-        pace.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
+        rateLimiter.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
         let elapsed = now - adjustedAt
         guard elapsed >= Self.adjustInterval else { return }
         for kind in IOClass.allCases {
@@ -101,13 +101,13 @@ public struct IOBudget: Sendable {
             self[kind] = account
         }
         served.sample(over: elapsed)
-        if pace.hasHeadroom { headroomAt = now }
-        pace.adjust(used: totalCost(\.rate))
+        if rateLimiter.hasHeadroom { headroomAt = now }
+        rateLimiter.adjust(used: totalCost(\.rate))
         adjustedAt = now
     }
 
     public mutating func observe(peerStrain: UInt32, now: Instant) {
-        pace.observe(strain: peerStrain)
+        rateLimiter.observe(strain: peerStrain)
         lastPeer = (peerStrain, now + Self.peerMemory)
     }
 
@@ -178,7 +178,7 @@ public struct IOBudget: Sendable {
     }
 
     /// The adaptive rate is limited for clients, here or at the other end of a copy.
-    public var yieldsToClients: Bool { pace.rate < Self.unrestricted }
+    public var yieldsToClients: Bool { rateLimiter.rate < Self.unrestricted }
 
     /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
     public func isThrottled(_ kind: IOClass) -> Bool {
@@ -201,14 +201,14 @@ public struct IOBudget: Sendable {
     /// The adaptive rate as it applies to a class, before it is shared.
     private func adaptiveRate(for kind: IOClass) -> UInt64 {
         let moderate = IORateController.moderate
-        if kind == .backup { return max(pace.rate, moderate) - moderate + Self.backupFloor }
+        if kind == .backup { return max(rateLimiter.rate, moderate) - moderate + Self.backupFloor }
         // Routine work is part of the baseline, so slowing it further would not relieve the strain.
-        return kind.isRoutine ? max(pace.rate, moderate) : pace.rate
+        return kind.isRoutine ? max(rateLimiter.rate, moderate) : rateLimiter.rate
     }
 
     /// How many of the class's bytes have this cost. Without clients, CPU time is free.
     private func bytes(costing cost: UInt64, in kind: IOClass) -> UInt64 {
-        pace.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
+        rateLimiter.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
     }
 
     private func limit(of kind: IOClass, peerLimit: UInt64) -> UInt64 {

@@ -37,7 +37,7 @@ extension ChangeList {
 }
 
 extension HeldRange {
-    public var ownership: Ownership { Ownership(placement, terms) }
+    public var ownership: Ownership { Ownership(placement, policy) }
 
     /// Its agreed floor as its replica's stream has it. Pages lack the tombstones up to there.
     public func floorChange(at sequencer: Sequencer) -> RecordChange {

@@ -40,11 +40,11 @@ public struct Reclaims: Sendable {
 
     /// Begins a round with all that waits, if it is time for one. A disk that lacks room makes no pause, except before
     /// it tries the same again.
-    public mutating func begin(at now: Instant, lacksRoom: Bool) -> Work? {
-        guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksRoom && hasUntried) else {
+    public mutating func begin(at now: Instant, lacksSpace: Bool) -> Work? {
+        guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksSpace && hasUntried) else {
             return nil
         }
-        round = (waiting, now, lacksRoom, false)
+        round = (waiting, now, lacksSpace, false)
         (waiting, hasUntried) = ([:], false)
         return round?.work
     }

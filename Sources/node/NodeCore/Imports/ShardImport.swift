@@ -16,18 +16,18 @@ public struct ImportContext: Sendable {
     let role: Role
     let cursor: CopyPosition
     let applied: LogIndex
-    let hasRoom: Bool
+    let hasSpace: Bool
     let sliceBytes: Int
     let now: Instant
 
     public init(
-        role: Role, cursor: CopyPosition, applied: LogIndex, hasRoom: Bool, sliceBytes: Int,
+        role: Role, cursor: CopyPosition, applied: LogIndex, hasSpace: Bool, sliceBytes: Int,
         now: Instant
     ) {
         self.role = role
         self.cursor = cursor
         self.applied = applied
-        self.hasRoom = hasRoom
+        self.hasSpace = hasSpace
         self.sliceBytes = sliceBytes
         self.now = now
     }
@@ -252,7 +252,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
         to end: CopyPosition, loggedIn term: Term = .none, _ context: ImportContext,
         _ actions: inout [Action]
     ) {
-        guard !isPulling, context.hasRoom, context.now >= pullAt, pipeline.hasRoom,
+        guard !isPulling, context.hasSpace, context.now >= pullAt, pipeline.hasSpace,
             pulled < end, let from = pulled.key
         else { return }
         isPulling = true

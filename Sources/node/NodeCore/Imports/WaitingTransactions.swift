@@ -113,8 +113,8 @@ public struct WaitingTransactions {
 
     private mutating func lineUp(_ number: Int) {
         let count = waiting[number]!.unasked.count
-        let place = order.firstIndex { waiting[$0]!.unasked.count <= count }
-        order.insert(number, at: place ?? order.count)
+        let index = order.firstIndex { waiting[$0]!.unasked.count <= count }
+        order.insert(number, at: index ?? order.count)
     }
 
     /// Each key once. Behind an operation that overwrites a record, others do not see its old value.

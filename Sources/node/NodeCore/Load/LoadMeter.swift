@@ -46,8 +46,8 @@ public struct LoadMeter: Sendable {
     /// What shards took up in the window that runs, before they were handed over.
     private var departed: [TimedHeat] = []
     /// From shard to place in `slots`. Never walked.
-    private var places: [ShardID: Int] = [:]
-    /// Places of shards asked lately, by the lowest bits of their ids: cheaper than `places`.
+    private var indexes: [ShardID: Int] = [:]
+    /// Places of shards asked lately, by the lowest bits of their ids: cheaper than `indexes`.
     private var recent = [(shard: ShardID, place: Int)](repeating: (.none, 0), count: recentMax)
     private static let recentMax = 512
     /// In order of their ids.
@@ -71,16 +71,16 @@ public struct LoadMeter: Sendable {
         _ owned: OwnedShard, group: GroupID, isWrite: Bool, bytes: Int = 0,
         routedKey: UnsafeRawBufferPointer
     ) {
-        guard let place = place(of: owned.shard.id, group) else { return }
+        guard let index = position(of: owned.shard.id, group) else { return }
         if isWrite {
-            slots[place].writes.add(1)
-            slots[place].bytesWritten.add(UInt64(bytes))
+            slots[index].writes.add(1)
+            slots[index].bytesWritten.add(UInt64(bytes))
         } else {
-            slots[place].reads.add(1)
-            slots[place].bytesRead.add(UInt64(bytes))
+            slots[index].reads.add(1)
+            slots[index].bytesRead.add(UInt64(bytes))
         }
         let weight = 1 + Self.weight(ofBytes: bytes, isWrite: isWrite)
-        for _ in 0..<keys.samplesDue(after: weight) { sample(place, routedKey) }
+        for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
     /// For sampling: the number of small requests that cost as much as this payload.
@@ -98,12 +98,12 @@ public struct LoadMeter: Sendable {
 
     public mutating func count(_ reads: ReadTally, group: GroupID) {
         for run in reads.runs {
-            guard let place = place(of: run.shard, group) else { continue }
-            slots[place].bytesRead.add(UInt64(run.receivedBytes + run.sentBytes))
-            slots[place].reads.add(UInt64(run.count))
+            guard let index = position(of: run.shard, group) else { continue }
+            slots[index].bytesRead.add(UInt64(run.receivedBytes + run.sentBytes))
+            slots[index].reads.add(UInt64(run.count))
         }
         for (shard, key) in reads.samples {
-            if let place = place(of: shard, group) { key.withUnsafeBytes { sample(place, $0) } }
+            if let index = position(of: shard, group) { key.withUnsafeBytes { sample(index, $0) } }
         }
     }
 
@@ -115,8 +115,8 @@ public struct LoadMeter: Sendable {
                 from.withUnsafeBytes {
                     count(owned, group: group, isWrite: false, routedKey: $0)
                 }
-            } else if let place = place(of: owned.shard.id, group) {
-                slots[place].reads.add(1)
+            } else if let index = position(of: owned.shard.id, group) {
+                slots[index].reads.add(1)
             }
         }
     }
@@ -125,11 +125,11 @@ public struct LoadMeter: Sendable {
     public mutating func add(
         bytes: Int, to owned: OwnedShard, group: GroupID, routedKey: UnsafeRawBufferPointer? = nil
     ) {
-        guard let place = place(of: owned.shard.id, group) else { return }
-        slots[place].bytesRead.add(UInt64(bytes))
+        guard let index = position(of: owned.shard.id, group) else { return }
+        slots[index].bytesRead.add(UInt64(bytes))
         let weight = Self.weight(ofBytes: bytes, isWrite: false)
         guard weight > 0, let routedKey else { return }
-        for _ in 0..<keys.samplesDue(after: weight) { sample(place, routedKey) }
+        for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
     /// The same of a page of a list. In a RANGE table it begins in the first shard and seldom goes further; in a HASH
@@ -141,8 +141,8 @@ public struct LoadMeter: Sendable {
         guard let first = parts.first else { return }
         let sources = Self.sources(of: parts)
         for owned in sources {
-            guard let place = place(of: owned.shard.id, group) else { return }
-            slots[place].bytesListed.add(UInt64(bytes / sources.count))
+            guard let index = position(of: owned.shard.id, group) else { return }
+            slots[index].bytesListed.add(UInt64(bytes / sources.count))
         }
         let cost = LoadCost(reads: 0, writes: 0, bytesRead: UInt64(bytes), listed: UInt64(records))
         let weight = min(
@@ -152,9 +152,9 @@ public struct LoadMeter: Sendable {
             guard let key = key(keys.randomIndex(below: records)) else { return }
             let routed = key.withUnsafeBytes { first.partitioning.routedKey($0) }
             guard let owned = sources.first(where: { $0.shard.range.contains(routed) }),
-                let place = place(of: owned.shard.id, group)
+                let index = position(of: owned.shard.id, group)
             else { continue }
-            routed.withUnsafeBytes { sample(place, $0) }
+            routed.withUnsafeBytes { sample(index, $0) }
         }
     }
 
@@ -166,14 +166,14 @@ public struct LoadMeter: Sendable {
     public mutating func add(time: Nanoseconds, to parts: [OwnedShard], group: GroupID) {
         let sources = Self.sources(of: parts)
         for owned in sources {
-            guard let place = place(of: owned.shard.id, group) else { return }
-            slots[place].timed.add(time.count / UInt64(sources.count))
+            guard let index = position(of: owned.shard.id, group) else { return }
+            slots[index].timed.add(time.count / UInt64(sources.count))
         }
     }
 
     /// Adds a share of the CPU time of a frame or log entry.
     public mutating func add(_ time: ReplicaTimes, to shard: ShardID, group: GroupID) {
-        guard let index = place(of: shard, group) else { return }
+        guard let index = position(of: shard, group) else { return }
         slots[index].timed.add(time.leader.count)
         // The balancer tells writes from reads by this time, so it is kept even without followers.
         guard time.follower > .zero else { return }
@@ -187,20 +187,20 @@ public struct LoadMeter: Sendable {
     ) {
         let cost = LoadCost(leader: UInt32(clamping: time.count / 1_000), follower: 0)
         let weight = min(Self.weight(of: cost), Self.samplesPerPageMax * KeySampler.interval)
-        guard weight > 0, let place = place(of: owned.shard.id, group) else { return }
-        for _ in 0..<keys.samplesDue(after: weight) { sample(place, routedKey) }
+        guard weight > 0, let index = position(of: owned.shard.id, group) else { return }
+        for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
-    private mutating func place(of shard: ShardID, _ group: GroupID) -> Int? {
+    private mutating func position(of shard: ShardID, _ group: GroupID) -> Int? {
         let entry = recent[Self.recentPlace(shard)]
         if entry.shard == shard {
             slots[entry.place].group = group
             return entry.place
         }
-        if let place = places[shard] {
-            slots[place].group = group
-            recent[Self.recentPlace(shard)] = (shard, place)
-            return place
+        if let index = indexes[shard] {
+            slots[index].group = group
+            recent[Self.recentPlace(shard)] = (shard, index)
+            return index
         }
         guard slots.count < Self.countedShardsMax else { return nil }
         return add(ShardCounters(shard: shard, group: group))
@@ -212,18 +212,18 @@ public struct LoadMeter: Sendable {
 
     /// The shard's slot moves or goes.
     private mutating func forgetPlace(of shard: ShardID) {
-        let place = Self.recentPlace(shard)
-        if recent[place].shard == shard { recent[place] = (.none, 0) }
+        let index = Self.recentPlace(shard)
+        if recent[index].shard == shard { recent[index] = (.none, 0) }
     }
 
     private mutating func add(_ slot: ShardCounters) -> Int {
-        places[slot.shard] = slots.count
+        indexes[slot.shard] = slots.count
         slots.append(slot)
         return slots.count - 1
     }
 
-    private mutating func sample(_ place: Int, _ routedKey: UnsafeRawBufferPointer) {
-        keys.sample(routedKey, of: slots[place].shard)
+    private mutating func sample(_ index: Int, _ routedKey: UnsafeRawBufferPointer) {
+        keys.sample(routedKey, of: slots[index].shard)
     }
 
     // MARK: Changes of shards
@@ -231,27 +231,27 @@ public struct LoadMeter: Sendable {
     /// The shard was cut in two at `key`. Each half takes over the load and the samples that fell on
     /// it; where there are too few samples to tell, half of the load.
     public mutating func split(_ shard: ShardID, at key: Bytes, into right: ShardID) {
-        guard let place = places[shard], places[right] == nil,
+        guard let index = indexes[shard], indexes[right] == nil,
             slots.count < Self.countedShardsMax
         else { return }
         let part = keys.split(shard, at: key, into: right)
-        let upper = slots[place].split(part.above, of: part.all, into: right)
+        let upper = slots[index].split(part.above, of: part.all, into: right)
         _ = add(upper)
     }
 
     /// The shard took in its right neighbour, and its load with it. Samples start over.
     public mutating func merge(_ shard: ShardID, with right: ShardID) {
-        guard let other = places[right] else { return }
+        guard let other = indexes[right] else { return }
         let taken = slots[other]
         remove(other)
-        guard let place = place(of: shard, taken.group) else { return }
-        slots[place].merge(taken)
-        keys.forget(slots[place].shard)
+        guard let index = position(of: shard, taken.group) else { return }
+        slots[index].merge(taken)
+        keys.forget(slots[index].shard)
     }
 
     /// The group has the shard from another one, and is asked from now on.
     public mutating func come(_ shard: ShardID, to group: GroupID, now: Instant) {
-        guard places[shard] == nil, slots.count < Self.countedShardsMax else { return }
+        guard indexes[shard] == nil, slots.count < Self.countedShardsMax else { return }
         var slot = ShardCounters(shard: shard, group: group)
         slot.since = now
         _ = add(slot)
@@ -259,25 +259,25 @@ public struct LoadMeter: Sendable {
 
     /// The group hands the shard over to another one.
     public mutating func leave(_ shard: ShardID, from group: GroupID) {
-        guard let place = places[shard], slots[place].group == group else { return }
+        guard let position = indexes[shard], slots[position].group == group else { return }
         if let index = groups.firstIndex(where: { $0.group == group }) {
-            groups[index].reads.subtract(slots[place].reads)
-            groups[index].writes.subtract(slots[place].writes)
+            groups[index].reads.subtract(slots[position].reads)
+            groups[index].writes.subtract(slots[position].writes)
         }
-        let heat = slots[place].heat
+        let heat = slots[position].heat
         if !heat.shard.heat.isNothing { departed.append(heat) }
-        remove(place)
+        remove(position)
     }
 
-    private mutating func remove(_ place: Int) {
-        keys.forget(slots[place].shard)
-        places[slots[place].shard] = nil
-        forgetPlace(of: slots[place].shard)
+    private mutating func remove(_ index: Int) {
+        keys.forget(slots[index].shard)
+        indexes[slots[index].shard] = nil
+        forgetPlace(of: slots[index].shard)
         let last = slots.removeLast()
         forgetPlace(of: last.shard)
-        guard place < slots.count else { return }
-        slots[place] = last
-        places[last.shard] = place
+        guard index < slots.count else { return }
+        slots[index] = last
+        indexes[last.shard] = index
     }
 
     // MARK: Reporting
@@ -302,18 +302,20 @@ public struct LoadMeter: Sendable {
             turn(now)
         }
         var busy: [(place: Int, owned: OwnedShard)] = []
-        for place in busiest(now) {
-            if let owned = held(slots[place].group, slots[place].shard) {
-                busy.append((place, owned))
+        for position in busiest(now) {
+            if let owned = held(slots[position].group, slots[position].shard) {
+                busy.append((position, owned))
             }
         }
         keys.evaluate(busy.map(\.owned), in: window, now: now)
-        let newcomers = slots.filter { $0.since != nil }
+        let joiningOwners = slots.filter { $0.since != nil }
         // For look-up only.
         var groupRates: [GroupID: CostRates] = [:]
         for slot in slots { groupRates[slot.group, default: CostRates()].add(costRates(slot, now)) }
         var report = LoadReport(
-            groups: groups.map { load($0, groupRates[$0.group] ?? CostRates(), newcomers, now) },
+            groups: groups.map {
+                load($0, groupRates[$0.group] ?? CostRates(), joiningOwners, now)
+            },
             shards: busy.map { load($0.place, $0.owned, now) }, heat: heat.map(\.shard))
         var timings = LoadTimings()
         timings.groups = groups.map { UInt32(clamping: groupRates[$0.group]?.timed ?? 0) }
@@ -325,12 +327,12 @@ public struct LoadMeter: Sendable {
 
     /// With what shards that came a moment ago had before.
     private func load(
-        _ group: GroupSlot, _ rates: CostRates, _ newcomers: [ShardCounters], _ now: Instant
+        _ group: GroupSlot, _ rates: CostRates, _ joiningOwners: [ShardCounters], _ now: Instant
     )
         -> GroupLoad
     {
         var (reads, writes) = (window.rate(group.reads, now), window.rate(group.writes, now))
-        for slot in newcomers where slot.group == group.group {
+        for slot in joiningOwners where slot.group == group.group {
             reads += missing(slot.reads, slot.since, now)
             writes += missing(slot.writes, slot.since, now)
         }
@@ -379,18 +381,18 @@ public struct LoadMeter: Sendable {
     private mutating func turn(_ now: Instant) {
         window.turn(at: now)
         departed = []
-        for place in groups.indices {
-            groups[place].reads.turn()
-            groups[place].writes.turn()
+        for index in groups.indices {
+            groups[index].reads.turn()
+            groups[index].writes.turn()
         }
         // From the end on: what takes a removed slot's place has been seen.
-        for place in slots.indices.reversed() {
-            slots[place].turn()
+        for index in slots.indices.reversed() {
+            slots[index].turn()
             // It was counted in all of the window before.
-            if let since = slots[place].since, now - since >= window.previousLength {
-                slots[place].since = nil
+            if let since = slots[index].since, now - since >= window.previousLength {
+                slots[index].since = nil
             }
-            if slots[place].isIdle { remove(place) }
+            if slots[index].isIdle { remove(index) }
         }
         let sampled = busiest(now).map { slots[$0].shard }
         keys.turn(keeping: sampled)
@@ -399,11 +401,11 @@ public struct LoadMeter: Sendable {
     /// Places of the shards that rank highest, in order. One of equals goes by its id.
     private func busiest(_ now: Instant) -> [Int] {
         var top: [(rank: UInt64, place: Int)] = []
-        for place in slots.indices {
-            let rank = rank(slots[place], now)
+        for index in slots.indices {
+            let rank = rank(slots[index], now)
             func precedes(_ other: (rank: UInt64, place: Int)) -> Bool {
                 rank == other.rank
-                    ? slots[place].shard < slots[other.place].shard
+                    ? slots[index].shard < slots[other.place].shard
                     : rank > other.rank
             }
             guard rank > 0 else { continue }
@@ -412,13 +414,13 @@ public struct LoadMeter: Sendable {
                 top.removeLast()
             }
             let position = top.firstIndex(where: precedes) ?? top.count
-            top.insert((rank, place), at: position)
+            top.insert((rank, index), at: position)
         }
         return top.map(\.place)
     }
 
-    private func load(_ place: Int, _ owned: OwnedShard, _ now: Instant) -> ShardLoad {
-        let slot = slots[place]
+    private func load(_ index: Int, _ owned: OwnedShard, _ now: Instant) -> ShardLoad {
+        let slot = slots[index]
         let figures = keys.figures(of: owned.shard)
         let reads = window.rate(slot.reads, since: slot.since, now)
         let writes = window.rate(slot.writes, since: slot.since, now)

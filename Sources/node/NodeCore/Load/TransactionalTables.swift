@@ -10,7 +10,7 @@ public struct TransactionalTables: Sendable {
     public init() {}
 
     /// Notes the tables of a transaction that names several records, and therefore needs them in one group.
-    public mutating func noteTables(
+    public mutating func recordTables(
         of transaction: Transaction, now: Instant, tableOf: (ShardID) -> TableID?
     ) {
         let watched = transaction.watched.lazy.map { (shard: $0.shard, key: $0.key) }

@@ -5,7 +5,7 @@ import KVBase
 /// The format versions recorded in a node's data directories.
 public struct DiskFormatVersions: Hashable, Sendable {
     /// The last finalized version known to the node.
-    public var inForce = FormatVersion.first
+    public var finalized = FormatVersion.first
     /// The highest format version the directories may contain: finalized or about to be. Nil if
     /// they differ.
     public var mark: FormatVersion? = .first
@@ -24,20 +24,20 @@ public struct NodeFormatUpgrade: Sendable {
 
     /// Records the finalized version announced by the active controller of `term`. A nonzero
     /// `closing` means that the next version is being finalized.
-    public mutating func hear(_ inForce: FormatVersion, closing: UInt64, term: Term) {
+    public mutating func hear(_ finalized: FormatVersion, closing: UInt64, term: Term) {
         if let heard, term < heard.term { return }
-        heard = (term, inForce, closing)
+        heard = (term, finalized, closing)
     }
 
     /// The desired state on disk. The finalized version never decreases; the marker of an abandoned
     /// upgrade is removed.
     public var wanted: DiskFormatVersions {
         guard let heard else { return onDisk }
-        var levels = DiskFormatVersions()
-        levels.inForce = max(onDisk.inForce, heard.inForce)
+        var formatVersions = DiskFormatVersions()
+        formatVersions.finalized = max(onDisk.finalized, heard.inForce)
         let next = heard.closing == 0 ? nil : FormatVersion(rawValue: heard.inForce.rawValue + 1)
-        levels.mark = max(levels.inForce, next ?? .first)
-        return levels
+        formatVersions.mark = max(formatVersions.finalized, next ?? .first)
+        return formatVersions
     }
 
     /// What is to be written to all disks now, which `written` ends; nil while there is nothing to do.
@@ -48,9 +48,9 @@ public struct NodeFormatUpgrade: Sendable {
     }
 
     /// Nil: it failed, and the disks may differ.
-    public mutating func written(_ levels: DiskFormatVersions?) {
+    public mutating func written(_ formatVersions: DiskFormatVersions?) {
         isWriting = false
-        if let levels { onDisk = levels } else { onDisk.mark = nil }
+        if let formatVersions { onDisk = formatVersions } else { onDisk.mark = nil }
     }
 
     /// The closing for which all disks are marked; 0 for none.

@@ -9,33 +9,33 @@ import ValueCore
 public struct HeldRange: Hashable, Sendable {
     public var shard: Shard
     public var placement: QuorumPlacement
-    public var terms: QuorumPolicy
+    public var policy: QuorumPolicy
     public var core: QuorumReplica
 
     public init(
-        shard: Shard, placement: QuorumPlacement, terms: QuorumPolicy, core: QuorumReplica
+        shard: Shard, placement: QuorumPlacement, policy: QuorumPolicy, core: QuorumReplica
     ) {
         self.shard = shard
         self.placement = placement
-        self.terms = terms
+        self.policy = policy
         self.core = core
     }
 
     /// Else it has left: nothing but this is kept, so that no late command brings it back.
     public var isMember: Bool { placement.members.contains(core.id) }
-    public var isSubstitute: Bool { placement.substitutes.contains(core.id) }
+    public var isHintReplica: Bool { placement.hintReplicas.contains(core.id) }
 
     public func encode(into writer: inout ByteWriter) {
         shard.encode(into: &writer)
         placement.encode(into: &writer)
-        terms.encode(into: &writer)
+        policy.encode(into: &writer)
         core.encode(into: &writer)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try Shard(from: &reader)
         placement = try QuorumPlacement(from: &reader)
-        terms = try QuorumPolicy(from: &reader)
+        policy = try QuorumPolicy(from: &reader)
         core = try QuorumReplica(from: &reader)
     }
 }
@@ -64,12 +64,12 @@ public struct RangeStep: Hashable, Sendable {
     public func encode(for group: GroupID, into writer: inout ByteWriter) {
         var value = ByteWriter()
         switch action {
-        case .hold(let shard, let partitioning, let placement, let terms, let isFirst):
+        case .hold(let shard, let partitioning, let placement, let policy, let isFirst):
             value.write(UInt8(0))
             shard.encode(into: &value)
             partitioning.encode(into: &value)
             placement.encode(into: &value)
-            terms.encode(into: &value)
+            policy.encode(into: &value)
             value.write(isFirst)
         // Its codes begin with 1.
         case .request(let content): content.encode(into: &value)
@@ -81,11 +81,11 @@ public struct RangeStep: Hashable, Sendable {
         }
     }
 
-    init(_ form: OperationEncoding) throws(DatabaseError) {
-        shard = form.shard
-        epoch = form.epoch
-        var reader = ByteReader(form.value)
-        guard form.value.first == 0 else {
+    init(_ encoding: OperationEncoding) throws(DatabaseError) {
+        shard = encoding.shard
+        epoch = encoding.epoch
+        var reader = ByteReader(encoding.value)
+        guard encoding.value.first == 0 else {
             action = .request(try QuorumRequest.Content(from: &reader))
             return
         }

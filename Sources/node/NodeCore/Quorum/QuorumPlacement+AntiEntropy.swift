@@ -6,21 +6,23 @@ import QuorumCore
 extension QuorumPlacement {
     /// Whether `replica` is the first owner that is up. All nodes must use the same order, so it depends on the format version.
     public func runsAntiEntropy(
-        _ replica: ReplicaID, at level: FormatVersion, isUp: (ReplicaID) -> Bool
+        _ replica: ReplicaID, at formatVersion: FormatVersion, isUp: (ReplicaID) -> Bool
     )
         -> Bool
     {
-        let order = workerOrder(at: level)
+        let order = workerOrder(at: formatVersion)
         guard let position = order.firstIndex(of: replica) else { return false }
         return !order[..<position].contains(where: isUp)
     }
 
     /// Whether `replica`, which has taken over a neglected shard, stops on hearing from the worker at `rival`. Of two owners
     /// that took over at the same time, exactly one does.
-    public func worker(_ replica: ReplicaID, yieldsTo rival: ReplicaID, at level: FormatVersion)
+    public func worker(
+        _ replica: ReplicaID, yieldsTo rival: ReplicaID, at formatVersion: FormatVersion
+    )
         -> Bool
     {
-        workerOrder(at: level).first { $0 == replica || $0 == rival } != replica
+        workerOrder(at: formatVersion).first { $0 == replica || $0 == rival } != replica
     }
 
     /// How long `replica` waits without a request from a worker before it takes over. The first owner may have stopped
@@ -29,12 +31,13 @@ extension QuorumPlacement {
     /// Owners hear nothing between two rounds, but a new owner takes part in its whole copy, so it can tell much sooner.
     /// It must not wait long, because the group cannot be repaired until the copy ends. Before format version 6, it would repeat
     /// copies that are already complete.
-    public func takeOverDelay(of replica: ReplicaID, at level: FormatVersion) -> Nanoseconds {
-        level >= .bulkTransfers && replica == newcomer ? .seconds(30) : .seconds(300)
+    public func takeOverDelay(of replica: ReplicaID, at formatVersion: FormatVersion) -> Nanoseconds
+    {
+        formatVersion >= .bulkTransfers && replica == joiningOwner ? .seconds(30) : .seconds(300)
     }
 
-    private func workerOrder(at level: FormatVersion) -> [ReplicaID] {
-        guard level >= .bulkTransfers else { return owners }
+    private func workerOrder(at formatVersion: FormatVersion) -> [ReplicaID] {
+        guard formatVersion >= .bulkTransfers else { return owners }
         // The owner that is being replaced may have stopped on a node that is up.
         let stays = { (owner: ReplicaID) in sets.allSatisfy { $0.contains(owner) } }
         return owners.filter(stays) + owners.filter { !stays($0) }

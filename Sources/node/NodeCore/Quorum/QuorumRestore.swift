@@ -75,14 +75,14 @@ public struct QuorumRestore: Sendable {
 
     /// Ends the page if every read would find it, and none of `awaited` lacks it. Others get it when owners are compared.
     public mutating func advance(
-        in placement: QuorumPlacement, _ terms: QuorumPolicy, awaited: [ReplicaID]
+        in placement: QuorumPlacement, _ policy: QuorumPolicy, awaited: [ReplicaID]
     ) {
         guard let page, page.epoch == placement.epoch,
             !lacking(in: placement).contains(where: awaited.contains)
         else { return }
         for set in placement.sets {
-            let terms = terms.among(set.count)
-            let needed = max(terms.writes, terms.copies - terms.reads + 1)
+            let policy = policy.among(set.count)
+            let needed = max(policy.writes, policy.copies - policy.reads + 1)
             guard set.count(where: page.stored.contains) >= needed else { return }
         }
         records += UInt64(page.entries.count)

@@ -24,7 +24,7 @@ public struct LaneScheduler: Sendable {
     /// The least work for which a thread is woken.
     static let shareBytesMin = 8 << 10
     /// A request that a lane answers saves what it costs to pass over so many.
-    static let answerWorth = 3
+    static let responseWorth = 3
     /// To keep so many bytes until the end of the turn costs as much as to pass over a request.
     static let copiedBytes = 1 << 10
     /// To look at a group costs as much as to pass over so many.
@@ -71,7 +71,7 @@ public struct LaneScheduler: Sendable {
 
     public mutating func didSift(_ yield: Yield, at now: Instant) {
         let price = yield.left + yield.leftBytes / Self.copiedBytes + yield.groups * Self.groupPrice
-        credit = min(Self.creditMax, credit + Self.answerWorth * yield.answered - price)
+        credit = min(Self.creditMax, credit + Self.responseWorth * yield.answered - price)
         if credit < 0 { (credit, restsUntil) = (Self.firstCredit, now + Self.rest) }
     }
 

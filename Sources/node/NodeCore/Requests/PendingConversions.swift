@@ -14,10 +14,10 @@ public struct PendingConversions: Sendable {
 
     /// Whether an empty shard proves nothing. `isConvertedHash`: nil if the table is not known.
     public func mayInclude(
-        _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, level: FormatVersion
+        _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, formatVersion: FormatVersion
     ) -> Bool {
         range == .all && !filled.contains(shard)
-            && (level < .hashConversion || isConvertedHash != false)
+            && (formatVersion < .hashConversion || isConvertedHash != false)
     }
 
     /// `shardCount`, of the group, bounds the memory for shards that are gone.

@@ -6,7 +6,7 @@ import ReplicationCore
 /// Writes that a leader has applied but not acknowledged. On timeout, the response says only that a
 /// majority has the write.
 public struct PendingFullAcks: Sendable {
-    public struct Answer: Sendable {
+    public struct Outcome: Sendable {
         public var waiter: Waiter
         public var found: Bool
         public var sequencer: Sequencer
@@ -24,9 +24,9 @@ public struct PendingFullAcks: Sendable {
     public static let patience = Nanoseconds.seconds(10)
 
     /// In the order of the log.
-    private var waiting: [(index: LogIndex, since: Instant, answer: Answer)] = []
+    private var waiting: [(index: LogIndex, since: Instant, answer: Outcome)] = []
 
-    /// A write was refused or timed out since the last `noteAllVotersPresent`. Repair then awaits no node.
+    /// A write was refused or timed out since the last `recordAllVotersPresent`. Repair then awaits no node.
     public private(set) var isBlocked = false
 
     public init() {}
@@ -34,31 +34,31 @@ public struct PendingFullAcks: Sendable {
     public var isEmpty: Bool { waiting.isEmpty }
 
     /// Holds the response to a write logged at or below the applied index `index`.
-    public mutating func hold(_ answer: Answer, until index: LogIndex, at now: Instant) {
-        waiting.append((index, now, answer))
+    public mutating func hold(_ response: Outcome, until index: LogIndex, at now: Instant) {
+        waiting.append((index, now, response))
     }
 
     /// Releases responses once every voter has the log up to `index`.
-    public mutating func release(through index: LogIndex) -> [Answer] {
+    public mutating func release(through index: LogIndex) -> [Outcome] {
         takeFirst { $0.index <= index }
     }
 
-    public mutating func takeOverdue(at now: Instant) -> [Answer] {
+    public mutating func takeOverdue(at now: Instant) -> [Outcome] {
         let overdue = takeFirst { now - $0.since > Self.patience }
         if !overdue.isEmpty { isBlocked = true }
         return overdue
     }
 
-    public mutating func noteRefusal() { isBlocked = true }
+    public mutating func recordRefusal() { isBlocked = true }
 
-    public mutating func noteAllVotersPresent() { isBlocked = false }
+    public mutating func recordAllVotersPresent() { isBlocked = false }
 
     /// Releases all responses, for when replication progress can no longer be tracked here.
-    public mutating func takeAll() -> [Answer] { takeFirst { _ in true } }
+    public mutating func takeAll() -> [Outcome] { takeFirst { _ in true } }
 
     private mutating func takeFirst(
-        while isDue: ((index: LogIndex, since: Instant, answer: Answer)) -> Bool
-    ) -> [Answer] {
+        while isDue: ((index: LogIndex, since: Instant, answer: Outcome)) -> Bool
+    ) -> [Outcome] {
         let due = waiting.prefix(while: isDue).map(\.answer)
         waiting.removeFirst(due.count)
         return due

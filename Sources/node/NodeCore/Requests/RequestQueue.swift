@@ -23,7 +23,7 @@ public struct RequestQueue: Sendable {
     /// Most bytes of writes that wait for the end of a turn.
     public static let unloggedBytesMax = 64 << 20
     /// About how many bytes of answers may ride in one batch.
-    public static let answerBytesMax = 4 << 20
+    public static let responseBytesMax = 4 << 20
     private static let recordBytesMax = Limits.valueBytesMax + 64
     private static let slotCount = 4_096
 
@@ -40,7 +40,7 @@ public struct RequestQueue: Sendable {
     /// A read of one key.
     public struct Read: Sendable {
         /// So many operations of its batch come before it.
-        public var place: Int
+        public var index: Int
         public var waiter: Waiter
         public var operation: Bytes
     }
@@ -56,7 +56,7 @@ public struct RequestQueue: Sendable {
         /// Controllers that wait for the entry itself to be committed.
         public fileprivate(set) var marks: [Waiter] = []
         /// Most bytes with which `reads` are answered, and updates that tell what was there.
-        fileprivate var answerBytes = 0
+        fileprivate var responseBytes = 0
         /// The bytes of records that updates read and rewrite, beside what `payload` has.
         fileprivate var recordBytes = 0
         /// As `count`, with a transaction for as many as it names records.
@@ -267,20 +267,20 @@ public struct RequestQueue: Sendable {
         _ operation: UnsafeRawBufferPointer, _ subjects: [Subject], _ waiter: Waiter,
         recordCount: Int = 1
     ) -> UpdatePlace {
-        var (recordBytes, answerBytes) = (0, 0)
+        var (recordBytes, responseBytes) = (0, 0)
         for subject in subjects {
             let size = size(of: subject)
             recordBytes += 2 * size
-            if subject.demand.answersValue { answerBytes += size }
+            if subject.demand.answersValue { responseBytes += size }
         }
-        guard answerBytes == 0 || answersUnderWay < Self.answerBytesMax else { return .full }
+        guard responseBytes == 0 || answersUnderWay < Self.responseBytesMax else { return .full }
         guard
             write(
                 operation, keyHash: nil, waiter, recordBytes: recordBytes, recordCount: recordCount)
         else {
             return .refused
         }
-        batches[batches.count - 1].answerBytes += answerBytes
+        batches[batches.count - 1].responseBytes += responseBytes
         for subject in subjects {
             extendReach(
                 Reach(written: subject.demand.written, growth: subject.demand.growth),
@@ -295,7 +295,7 @@ public struct RequestQueue: Sendable {
         return writes[Self.slot(subject.keyHash)].reach.size(from: subject.presentBytes)
     }
 
-    private var answersUnderWay: Int { batches[head...].reduce(0) { $0 + $1.answerBytes } }
+    private var answersUnderWay: Int { batches[head...].reduce(0) { $0 + $1.responseBytes } }
 
     /// The newest batch writes to a key of the slot.
     private mutating func extendReach(_ reach: Reach, in slot: Int) {
@@ -304,9 +304,9 @@ public struct RequestQueue: Sendable {
         }
         let number = firstNumber &+ UInt32(batches.count - 1)
         var known = writes[slot]
-        if place(of: known.last) == nil {
+        if position(of: known.last) == nil {
             known = Writes(last: number)
-        } else if place(of: known.recentFrom) == nil {
+        } else if position(of: known.recentFrom) == nil {
             (known.reach, known.recent, known.recentFrom) = (known.recent, Reach(), number)
         }
         known.last = number
@@ -321,10 +321,10 @@ public struct RequestQueue: Sendable {
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
     ) -> ReadPlace {
         guard let writer = lastWriter(keyHash) else { return .now }
-        guard batches[writer].answerBytes < Self.answerBytesMax else { return .full }
-        batches[writer].answerBytes += writes[Self.slot(keyHash)].reach.size(from: presentBytes)
+        guard batches[writer].responseBytes < Self.responseBytesMax else { return .full }
+        batches[writer].responseBytes += writes[Self.slot(keyHash)].reach.size(from: presentBytes)
         batches[writer].reads.append(
-            Read(place: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
+            Read(index: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
         return .taken
     }
 
@@ -335,11 +335,11 @@ public struct RequestQueue: Sendable {
         guard let writer = subjects.compactMap({ lastWriter($0.keyHash) }).max() else {
             return .now
         }
-        guard batches[writer].answerBytes < Self.answerBytesMax else { return .full }
-        let answerBytes = subjects.reduce(0) { $0 + size(of: $1) }
-        batches[writer].answerBytes += answerBytes
+        guard batches[writer].responseBytes < Self.responseBytesMax else { return .full }
+        let responseBytes = subjects.reduce(0) { $0 + size(of: $1) }
+        batches[writer].responseBytes += responseBytes
         batches[writer].reads.append(
-            Read(place: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
+            Read(index: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
         return .taken
     }
 
@@ -357,14 +357,14 @@ public struct RequestQueue: Sendable {
 
     private func lastWriter(_ keyHash: UInt64) -> Int? {
         guard !isEmpty, !writes.isEmpty else { return nil }
-        return place(of: writes[Self.slot(keyHash)].last)
+        return position(of: writes[Self.slot(keyHash)].last)
     }
 
     /// Nil for a batch that is done. One that was refused shares its number with the next, and numbers wrap
     /// around: a read may wait without need.
-    private func place(of number: UInt32) -> Int? {
-        let place = Int(number &- firstNumber)
-        return place >= head && place < batches.count ? place : nil
+    private func position(of number: UInt32) -> Int? {
+        let index = Int(number &- firstNumber)
+        return index >= head && index < batches.count ? index : nil
     }
 
     /// Writes are tracked by slot, not by key.
@@ -377,9 +377,9 @@ public struct RequestQueue: Sendable {
 
     /// The payload of the entry for one of `unlogged`, by its index there. Its first operation gets the
     /// sequencer `base`. Once per batch.
-    public mutating func takePayload(of place: Int, base: Sequencer) -> Bytes {
-        precondition(place >= firstUnlogged)
-        return batches[place].takePayload(base: base)
+    public mutating func takePayload(of index: Int, base: Sequencer) -> Bytes {
+        precondition(index >= firstUnlogged)
+        return batches[index].takePayload(base: base)
     }
 
     /// All of `unlogged` are in the log, one after the other from `first` on.
@@ -404,33 +404,33 @@ public struct RequestQueue: Sendable {
     public mutating func takeAlone(
         through stored: LogPosition, committed: LogIndex, lagMax: Nanoseconds, at now: Instant
     ) -> [(waiter: Waiter, sequencer: Sequencer)] {
-        var answers: [(waiter: Waiter, sequencer: Sequencer)] = []
+        var responses: [(waiter: Waiter, sequencer: Sequencer)] = []
         guard hasAlone, hasLogged, now - batches[head].proposed <= lagMax else { return [] }
-        for place in head..<firstUnlogged {
-            let position = batches[place].position
+        for index in head..<firstUnlogged {
+            let position = batches[index].position
             guard position.term == stored.term, position.index <= stored.index,
-                !batches[place].hasOwn, !batches[place].isAdmissionOutdated
+                !batches[index].hasOwn, !batches[index].isAdmissionOutdated
             else { break }
-            let firstRead = batches[place].reads.first?.place
-            if position.index > committed, batches[place].aloneCount > 0 {
-                takeAlone(from: place, before: firstRead ?? batches[place].count, into: &answers)
+            let firstRead = batches[index].reads.first?.index
+            if position.index > committed, batches[index].aloneCount > 0 {
+                takeAlone(from: index, before: firstRead ?? batches[index].count, into: &responses)
             }
             if firstRead != nil { break }
         }
-        return answers
+        return responses
     }
 
     private mutating func takeAlone(
-        from place: Int, before end: Int,
-        into answers: inout [(waiter: Waiter, sequencer: Sequencer)]
+        from index: Int, before end: Int,
+        into responses: inout [(waiter: Waiter, sequencer: Sequencer)]
     ) {
-        let base = batches[place].base
+        let base = batches[index].base
         for number in 0..<end {
-            let waiter = batches[place].waiters[number]
+            let waiter = batches[index].waiters[number]
             guard waiter.acks == .leader, !waiter.isTold else { continue }
-            answers.append((waiter, base.advanced(by: UInt32(number))))
-            batches[place].waiters[number].isTold = true
-            batches[place].aloneCount -= 1
+            responses.append((waiter, base.advanced(by: UInt32(number))))
+            batches[index].waiters[number].isTold = true
+            batches[index].aloneCount -= 1
             aloneCount -= 1
         }
     }
@@ -494,9 +494,9 @@ public struct RequestQueue: Sendable {
         head += 1
         if batch.hasOwn {
             // Batches before an outdated one are outdated already.
-            for place in (head..<batches.count).reversed() {
-                if batches[place].isAdmissionOutdated { break }
-                batches[place].isAdmissionOutdated = true
+            for index in (head..<batches.count).reversed() {
+                if batches[index].isAdmissionOutdated { break }
+                batches[index].isAdmissionOutdated = true
             }
         }
         if isEmpty || head > 1_024 {

@@ -17,18 +17,18 @@ public struct SettledWrites: Sendable {
         public var found: Bool
         public var sequencer: Sequencer
         /// The response of an update or a transaction.
-        public var answer: Bytes
+        public var response: Bytes
         /// What reads in front of it have to see; nil when that is not known.
         public var previous: PreviousRecord?
 
         public init(
-            error: DatabaseError?, found: Bool, sequencer: Sequencer, answer: Bytes = [],
+            error: DatabaseError?, found: Bool, sequencer: Sequencer, response: Bytes = [],
             previous: PreviousRecord?
         ) {
             self.error = error
             self.found = found
             self.sequencer = sequencer
-            self.answer = answer
+            self.response = response
             self.previous = previous
         }
     }
@@ -101,8 +101,8 @@ public struct SettledWrites: Sendable {
     /// response is too large to retain.
     public mutating func record(_ outcome: Outcome, of number: RequestNumber) {
         var outcome = outcome
-        guard outcomeBytes + outcome.answer.count <= Self.outcomeBytesMax else { return }
-        outcomeBytes += outcome.answer.count
+        guard outcomeBytes + outcome.response.count <= Self.outcomeBytesMax else { return }
+        outcomeBytes += outcome.response.count
         let bytes = outcome.previous?.value.count ?? 0
         if outcomeBytes + bytes > Self.outcomeBytesMax {
             outcome.previous = nil

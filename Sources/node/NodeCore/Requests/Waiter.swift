@@ -30,7 +30,7 @@ public struct Waiter: Sendable {
         self.acks = acks
     }
 
-    /// The number in `UnconfirmedAnswers` of a read that a majority has to confirm, else 0.
+    /// The number in `UnconfirmedResponses` of a read that a majority has to confirm, else 0.
     /// Precondition: the request is a router's.
     public var confirmation: UInt32 {
         get { UInt32(truncatingIfNeeded: token >> 32) }

@@ -6,7 +6,7 @@ import ValueCore
 
 public struct WriteDemand: Hashable, Sendable {
     /// It may add to what is stored.
-    public var needsRoom = false
+    public var needsSpace = false
     /// About how many bytes the record has afterwards if it is rewritten, whatever was there.
     public var written = 0
     /// How many more than before if what is there stays.
@@ -19,7 +19,7 @@ public struct WriteDemand: Hashable, Sendable {
     public init() {}
 
     fileprivate mutating func add(_ update: ValueUpdate) {
-        if case .remove = update.change {} else { needsRoom = true }
+        if case .remove = update.change {} else { needsSpace = true }
         if update.options.contains(.answersValue) { answersValue = true }
     }
 
@@ -58,12 +58,12 @@ extension ClientOperation {
     }
 
     /// It may add to what is stored. False for a malformed operation.
-    public var needsRoom: Bool {
-        guard code == .transact else { return (try? demand())?.needsRoom ?? false }
+    public var needsSpace: Bool {
+        guard code == .transact else { return (try? demand())?.needsSpace ?? false }
         var reader = ByteReader(value)
         guard let transaction = try? Transaction(from: &reader) else { return false }
-        return transaction.operations.contains(where: \.needsRoom)
-            || transaction.effects.contains(where: \.needsRoom)
+        return transaction.operations.contains(where: \.needsSpace)
+            || transaction.effects.contains(where: \.needsSpace)
     }
 
     /// Returns the demand of an operation on a single record. Reads an update to its end: what no replica could read must not be logged.
@@ -79,14 +79,14 @@ extension ClientOperation {
                 demand.growth = updates.reduce(value.count) { $0 + $1.update.gap }
                 demand.updateCount = max(1, updates.count)
             case .claim, .replace:
-                demand.needsRoom = true
+                demand.needsSpace = true
                 demand.written = value.count
             case .release, .expire: break
             }
         case .get: demand.answersValue = !flags.contains(.withoutValue)
         case .look: demand.answersValue = try fieldNames() != nil
         case .put, .store:
-            demand.needsRoom = true
+            demand.needsSpace = true
             demand.written = value.count
         case .delete, .list, .transact, .lookMany, .execute, .query, .wait, .result: break
         }

@@ -80,7 +80,7 @@ struct ShardSegments: Sendable {
 
     // MARK: Changes
 
-    mutating func noteWrite(to key: UnsafeRawBufferPointer, bytes: Int, version: UInt64) {
+    mutating func recordWrite(to key: UnsafeRawBufferPointer, bytes: Int, version: UInt64) {
         func update(_ segment: inout Segment) {
             (segment.isStale, segment.changedAt) = (true, version)
             segment.writes += 1

@@ -107,7 +107,8 @@ public struct StoreSizes: Sendable {
     // MARK: Changes
 
     /// A put, or with nil a delete.
-    public mutating func noteWrite(to key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?) {
+    public mutating func recordWrite(to key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?)
+    {
         guard let index = index(of: key) else { return }
         let bytes = key.count + (value?.count ?? 0)
         if let value, let record = StoredRecord(value), record.value.deadline != .never {
@@ -117,7 +118,7 @@ public struct StoreSizes: Sendable {
         version += 1
         entries[index].wasWritten = true
         entries[index].needsPass = true
-        entries[index].segments.noteWrite(to: key, bytes: bytes, version: version)
+        entries[index].segments.recordWrite(to: key, bytes: bytes, version: version)
     }
 
     /// The records with a deadline that were written since the last call.
@@ -135,7 +136,7 @@ public struct StoreSizes: Sendable {
     }
 
     /// The next `track` has to look at the shards.
-    public mutating func noteChangedShards() { tracksCurrentShards = false }
+    public mutating func recordChangedShards() { tracksCurrentShards = false }
 
     /// Adopts the store's shards, and keeps what is known of their keys. To be called before anything is asked.
     /// A shard is left out until it is copied completely: its records arrive outside of batches.
@@ -343,11 +344,11 @@ public struct StoreSizes: Sendable {
             preconditionFailure("internal error: record count for a shard that is not tracked")
         }
         let segments = entries[index].segments
-        for place in segments.indices(from: start) {
-            let segment = segments.all[place]
+        for position in segments.indices(from: start) {
+            let segment = segments.all[position]
             let isWhole = compareBytes(start, segment.start) <= 0
             let keys = KeyRange(
-                start: isWhole ? segment.start : start, end: segments.end(of: place))
+                start: isWhole ? segment.start : start, end: segments.end(of: position))
             let isKnown =
                 isWhole && !segment.isStale && !segment.tally.hasDamagedRecord
                 && !time.hasPassed(segment.tally.deadline)

@@ -14,7 +14,7 @@ public struct SnapshotPlan<Block> {
     }
 
     /// Consecutive answers whose keys ascend.
-    private struct Answers: PullSummary {
+    private struct Responses: PullSummary {
         var kind: SnapshotResponse.Kind
         var before: SnapshotPullProgress
         var after: SnapshotPullProgress
@@ -23,7 +23,7 @@ public struct SnapshotPlan<Block> {
         /// Comes with the last answer of the snapshot transfer.
         var state: GroupState?
 
-        mutating func append(_ next: Answers) {
+        mutating func append(_ next: Responses) {
             (after, state) = (next.after, next.state)
             byteCount += next.byteCount
         }
@@ -34,7 +34,7 @@ public struct SnapshotPlan<Block> {
     public private(set) var stored: SnapshotPullProgress
     /// What remains to write the oldest slice. The first one is under way or next.
     public private(set) var steps: [Step] = []
-    private var slices = SlicePipeline<Answers, Block>()
+    private var slices = SlicePipeline<Responses, Block>()
     private var isComplete = false
     /// The scan gets an eighth of what changes took before the next round, so that it ends.
     private var scanBytesOwed = 0
@@ -48,7 +48,8 @@ public struct SnapshotPlan<Block> {
         if progress.hasBegun, !progress.missing.isEmpty {
             slices.append(
                 [],
-                Answers(kind: .scan, before: progress, after: progress, cleared: progress.missing))
+                Responses(kind: .scan, before: progress, after: progress, cleared: progress.missing)
+            )
             slices.close()
             steps = [.ingest(cleared: progress.missing, blocks: [])]
         }
@@ -56,7 +57,7 @@ public struct SnapshotPlan<Block> {
 
     // MARK: Pulling
 
-    public var wantsPull: Bool { !isComplete && slices.hasRoom }
+    public var wantsPull: Bool { !isComplete && slices.hasSpace }
 
     /// Changes are not paced: a group that is written faster than the pace would never be copied.
     public var expectsChanges: Bool { pulled.round != nil || pulled.missing.isEmpty }
@@ -71,23 +72,23 @@ public struct SnapshotPlan<Block> {
 
     /// Precondition: the answer to the last query, of kind `.scan` or `.changes`.
     public mutating func receive(
-        _ answer: SnapshotResponse, blocks: [Block], byteCount: Int, sliceBytes: Int, now: Instant
+        _ response: SnapshotResponse, blocks: [Block], byteCount: Int, sliceBytes: Int, now: Instant
     ) {
-        let isChanges = answer.kind == .changes
+        let isChanges = response.kind == .changes
         if isChanges { lastRound = now }
         scanBytesOwed = max(0, scanBytesOwed + (isChanges ? byteCount / 8 : -byteCount))
-        let cleared = answer.progress.missing.subtracting(pulled.missing)
+        let cleared = response.progress.missing.subtracting(pulled.missing)
         // A round without changes does not interrupt a slice of the scan.
         let isEmpty = blocks.isEmpty && cleared.isEmpty
-        if !cleared.isEmpty || (slices.open?.summary.kind != answer.kind && !isEmpty) {
+        if !cleared.isEmpty || (slices.open?.summary.kind != response.kind && !isEmpty) {
             closeSlice()
         }
         slices.append(
             blocks,
-            Answers(
-                kind: answer.kind, before: pulled, after: answer.progress, cleared: cleared,
-                byteCount: byteCount, state: answer.state))
-        (pulled, isComplete) = (answer.progress, answer.state != nil)
+            Responses(
+                kind: response.kind, before: pulled, after: response.progress, cleared: cleared,
+                byteCount: byteCount, state: response.state))
+        (pulled, isComplete) = (response.progress, response.state != nil)
         guard let open = slices.open?.summary else { return }
         let endsRound = open.kind == .changes && pulled.round == nil
         if isComplete || endsRound || open.byteCount >= sliceBytes { closeSlice() }
@@ -103,21 +104,23 @@ public struct SnapshotPlan<Block> {
 
     private mutating func planSteps() {
         guard steps.isEmpty, let slice = slices.closed.first else { return }
-        let answers = slice.summary
-        if !slice.blocks.isEmpty || !answers.cleared.isEmpty {
-            if answers.kind == .changes {
+        let responses = slice.summary
+        if !slice.blocks.isEmpty || !responses.cleared.isEmpty {
+            if responses.kind == .changes {
                 // The slice alters what counts as copied. After a crash, no older view may complete the snapshot transfer, and the
                 // cleared ranges must be missing.
-                var intent = answers.after
-                (intent.position, intent.round) = (answers.before.position, answers.before.round)
+                var intent = responses.after
+                (intent.position, intent.round) = (
+                    responses.before.position, responses.before.round
+                )
                 steps.append(.store(intent))
             }
-            steps.append(.ingest(cleared: answers.cleared, blocks: slice.blocks))
+            steps.append(.ingest(cleared: responses.cleared, blocks: slice.blocks))
         }
-        if let state = answers.state {
-            steps.append(.install(state, sweeps: answers.after.tombstones))
+        if let state = responses.state {
+            steps.append(.install(state, sweeps: responses.after.tombstones))
         } else {
-            steps.append(.store(answers.after))
+            steps.append(.store(responses.after))
         }
     }
 

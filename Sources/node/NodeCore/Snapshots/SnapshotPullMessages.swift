@@ -64,14 +64,14 @@ public struct SnapshotResponse: Sendable {
 
     public static func decode(_ bytes: Bytes) throws(DatabaseError) -> SnapshotResponse {
         try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> SnapshotResponse in
-            var answer = SnapshotResponse(
+            var response = SnapshotResponse(
                 kind: try reader.readEnum(), progress: try SnapshotPullProgress(from: &reader))
             if try reader.readBool() {
                 let floor = try reader.readSequencer()
-                answer.state = try GroupState(
-                    from: &reader, applied: answer.progress.newestView, floor: floor)
+                response.state = try GroupState(
+                    from: &reader, applied: response.progress.newestView, floor: floor)
             }
-            return answer
+            return response
         }
     }
 }

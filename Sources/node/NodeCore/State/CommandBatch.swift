@@ -13,15 +13,15 @@ public enum LoggedStep {
     case range(RangeStep)
 
     /// Throws when the bytes are not what a leader may log: their effect is undefined.
-    init(_ form: OperationEncoding) throws(DatabaseError) {
-        if form.code == ImportedRecord.code {
-            self = .importRecord(try ImportedRecord(form))
-        } else if form.code == RangeStep.code {
-            self = .range(try RangeStep(form))
-        } else if let command = try LogCommand(form) {
+    init(_ encoding: OperationEncoding) throws(DatabaseError) {
+        if encoding.code == ImportedRecord.code {
+            self = .importRecord(try ImportedRecord(encoding))
+        } else if encoding.code == RangeStep.code {
+            self = .range(try RangeStep(encoding))
+        } else if let command = try LogCommand(encoding) {
             self = .command(command)
         } else {
-            let operation = try ClientOperation(form)
+            let operation = try ClientOperation(encoding)
             guard operation.code.isWrite else {
                 throw DatabaseError(
                     .malformed,
@@ -69,7 +69,7 @@ extension LogEntry {
                 // Applying the entry reports the error.
                 guard let step = try? batch.next() else { return false }
                 switch step {
-                case .write(let operation) where operation.needsRoom: return true
+                case .write(let operation) where operation.needsSpace: return true
                 case .importRecord(let record) where !record.isTombstone: return true
                 case .write, .importRecord, .command, .range: continue
                 }

@@ -110,7 +110,7 @@ extension GroupState {
                 "cannot split: shard id \(right) is already used, or was used before, in this group"
             )
         }
-        try checkRoom(adding: key.count + (held.shard.range.end?.count ?? 0))
+        try checkSpace(adding: key.count + (held.shard.range.end?.count ?? 0))
         var upper = held.shard
         upper.id = right
         upper.epoch = epoch.next()
@@ -219,9 +219,10 @@ extension GroupState {
                 OwnedShard(
                     shard: shard, partitioning: partitioning,
                     phase: .importing(
-                        from: .archive(records), floor: records.moment, cursor: shard.range.start)))
+                        from: .archive(records), floor: records.recoveryPoint,
+                        cursor: shard.range.start)))
         ]
-        floor = max(floor, records.moment)
+        floor = max(floor, records.recoveryPoint)
         return effect
     }
 
@@ -257,7 +258,7 @@ extension GroupState {
                 .refused,
                 "cannot add shard \(id): it conflicts with the existing shards of this group")
         }
-        if taken.count > earlier.count { try checkRoom(adding: new.boundsByteCount) }
+        if taken.count > earlier.count { try checkSpace(adding: new.boundsByteCount) }
         for held in earlier { shards.remove(held.shard.id) }
         for held in rests + [new] { shards.set(held, for: held.shard.id) }
         effect.cleared = range.without(earlier.map(\.shard.range)).map { gap in
@@ -288,7 +289,7 @@ extension GroupState {
                 "conflicting key ranges: shard \(other.shard.id) overlaps shard \(new.shard.id) in this group"
             )
         }
-        try checkRoom(adding: new.boundsByteCount)
+        try checkSpace(adding: new.boundsByteCount)
         shards.set(new, for: new.shard.id)
         return new
     }

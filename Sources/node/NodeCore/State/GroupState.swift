@@ -46,7 +46,7 @@ public struct GroupState: Sendable {
     }
 
     /// Its shards, as others are told of them.
-    public var holdings: [ShardHolding] {
+    public var inventories: [ShardInventory] {
         shards.elements.map { held in
             let standing: ShardStanding =
                 switch held.phase {
@@ -55,7 +55,7 @@ public struct GroupState: Sendable {
                 case .importing(.group(let group), _, _): .importing(from: group)
                 case .importing(.archive, _, _): .importing(from: .none)
                 }
-            return ShardHolding(
+            return ShardInventory(
                 shard: held.shard, partitioning: held.partitioning, standing: standing)
         }
     }
@@ -106,7 +106,7 @@ public struct GroupState: Sendable {
                     + "epoch \(gone.epoch)"
             )
         }
-        try checkRoom(adding: owned.shard.range.byteCount)
+        try checkSpace(adding: owned.shard.range.byteCount)
         shards.set(owned, for: id)
     }
 
@@ -127,14 +127,14 @@ public struct GroupState: Sendable {
     }
 
     /// Throws when one more shard, with bounds of so many bytes, would make the state larger than what a frame carries.
-    func checkRoom(adding own: Int) throws(DatabaseError) {
+    func checkSpace(adding own: Int) throws(DatabaseError) {
         guard shards.count < Limits.groupShardsMax else {
             throw DatabaseError(
                 .tooLarge, "the group already holds the maximum of \(shards.count) shards")
         }
         // Groups full of shards with short keys stay far below the bound.
         guard own > Self.shortKeysBytes else { return }
-        if let lack = lackOfRoom(for: own, beside: byteCount) { throw lack }
+        if let lack = lackOfSpace(for: own, beside: byteCount) { throw lack }
     }
 
     /// About the bytes that `encode` writes, but for the cursors of copies.
@@ -144,7 +144,7 @@ public struct GroupState: Sendable {
         }
     }
 
-    private func lackOfRoom(for own: Int, beside held: Int) -> DatabaseError? {
+    private func lackOfSpace(for own: Int, beside held: Int) -> DatabaseError? {
         guard held + own > Limits.groupStateBytesMax else { return nil }
         return DatabaseError(
             .tooLarge,
@@ -173,7 +173,7 @@ public struct GroupState: Sendable {
                 key.count + (shards[id]?.shard.range.end?.count ?? 0)
             default: nil
             }
-        return added.flatMap { lackOfRoom(for: $0, beside: held) }
+        return added.flatMap { lackOfSpace(for: $0, beside: held) }
     }
 
     private static let shortKeysBytes = 256

@@ -11,7 +11,7 @@ import ValueCore
 public struct JoinedUpdates {
     public struct Part: Hashable, Sendable {
         /// In the transaction.
-        public var place: Int
+        public var index: Int
         fileprivate var fieldCount: Int
     }
 
@@ -29,7 +29,7 @@ public struct JoinedUpdates {
     private var updates: [FieldUpdate]
     private let kind: Kind
 
-    private init?(_ operation: ClientOperation, at place: Int) {
+    private init?(_ operation: ClientOperation, at index: Int) {
         guard operation.code == .updateName, operation.flags.isEmpty,
             let update = try? RecordUpdate(operation.value), update.gone == .none,
             case .fields(let updates, let options) = update.action, options.isEmpty
@@ -42,7 +42,7 @@ public struct JoinedUpdates {
             return nil
         }
         self.updates = updates
-        parts = [Part(place: place, fieldCount: updates.count)]
+        parts = [Part(index: index, fieldCount: updates.count)]
     }
 
     /// All of a transaction, by the place of their first operation.
@@ -50,10 +50,10 @@ public struct JoinedUpdates {
         var open: [Subject: JoinedUpdates] = [:]
         var ended: [Int: JoinedUpdates] = [:]
         func end(_ joined: JoinedUpdates?) {
-            if let joined, joined.parts.count > 1 { ended[joined.parts[0].place] = joined }
+            if let joined, joined.parts.count > 1 { ended[joined.parts[0].index] = joined }
         }
-        for (place, operation) in transaction.operations.enumerated() {
-            let next = JoinedUpdates(operation, at: place)
+        for (index, operation) in transaction.operations.enumerated() {
+            let next = JoinedUpdates(operation, at: index)
             if next == nil, open.isEmpty { continue }
             let subject = Subject(shard: operation.shard, key: Bytes(operation.key))
             if let next, open[subject]?.kind == next.kind {
@@ -76,11 +76,11 @@ public struct JoinedUpdates {
     }
 
     /// What each operation answers, of what that one does. Whether there was a hash is told as of the first.
-    public func answers(from answer: Bytes) throws(DatabaseError) -> [Bytes] {
-        try ByteReader.decode(answer) { (reader) throws(DatabaseError) in
-            let hash = try ValueAnswer(from: &reader)
+    public func answers(from response: Bytes) throws(DatabaseError) -> [Bytes] {
+        try ByteReader.decode(response) { (reader) throws(DatabaseError) in
+            let hash = try ValueResponse(from: &reader)
             var fields = try reader.readList(elementBytesMin: 2) {
-                (reader) throws(DatabaseError) in try ValueAnswer(from: &reader)
+                (reader) throws(DatabaseError) in try ValueResponse(from: &reader)
             }[...]
             return parts.map { part in
                 var writer = ByteWriter()

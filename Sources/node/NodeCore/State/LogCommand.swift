@@ -27,29 +27,30 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// `count`: without the header.
-    private static func check(_ count: Int, at level: FormatVersion) throws(DatabaseError) {
-        let most = Limits.shardCommandBytesMax(at: level)
+    private static func check(_ count: Int, at formatVersion: FormatVersion) throws(DatabaseError) {
+        let most = Limits.shardCommandBytesMax(at: formatVersion)
         guard count <= most else {
             throw DatabaseError(
                 .refused,
                 "log entry too large: the command has \(count) bytes; the limit is \(most) at"
-                    + " cluster format version \(level.rawValue)")
+                    + " cluster format version \(formatVersion.rawValue)")
         }
     }
 
-    private static func require(_ needed: FormatVersion, at level: FormatVersion)
+    private static func require(_ needed: FormatVersion, at formatVersion: FormatVersion)
         throws(DatabaseError)
     {
-        guard needed <= level else {
+        guard needed <= formatVersion else {
             throw DatabaseError(
                 .refused,
                 "this feature requires cluster format version \(needed.rawValue), but the"
-                    + " cluster is at \(level.rawValue): see kvctl upgrade status")
+                    + " cluster is at \(formatVersion.rawValue): see kvctl upgrade status")
         }
     }
 
     /// As the group's log takes it at the cluster's format version; refused when it does not.
-    public func encoded(for group: GroupID, at level: FormatVersion) throws(DatabaseError) -> Bytes
+    public func encoded(for group: GroupID, at formatVersion: FormatVersion) throws(DatabaseError)
+        -> Bytes
     {
         var value = ByteWriter()
         let code: Code
@@ -61,25 +62,25 @@ public enum LogCommand: Hashable, Sendable {
         case .dropShard(var shard):
             (code, id, epoch) = (.dropShard, shard.id, shard.epoch)
             // The range is never read, so a shard with long bounds can be dropped at any format version.
-            if shard.range.objection(at: level) != nil { shard.range = .all }
+            if shard.range.objection(at: formatVersion) != nil { shard.range = .all }
             OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
         case .shard(let command):
-            try Self.require(command.level, at: level)
+            try Self.require(command.formatVersion, at: formatVersion)
             (code, id, epoch) = (.shard, command.shard, command.epoch)
             command.encode(into: &value)
         case .ingested(let range):
-            try Self.require(.bulkTransfers, at: level)
+            try Self.require(.bulkTransfers, at: formatVersion)
             (code, id, epoch) = (.ingested, range.shard, range.epoch)
             range.encode(into: &value)
         case .resync(let reference):
-            try Self.require(.bulkTransfers, at: level)
+            try Self.require(.bulkTransfers, at: formatVersion)
             (code, id, epoch) = (.resync, .none, .none)
             value.write(reference)
         case .sourceRevived(let shard, let importing):
-            try Self.require(.bulkTransfers, at: level)
+            try Self.require(.bulkTransfers, at: formatVersion)
             (code, id, epoch) = (.sourceRevived, shard, importing)
         }
-        try Self.check(value.count, at: level)
+        try Self.check(value.count, at: formatVersion)
         var writer = ByteWriter(reserving: OperationEncoding.headerByteCount + value.count)
         value.bytes.withUnsafeBytes {
             writer.writeOperationEncoding(
@@ -104,16 +105,16 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// Nil when the form is of something else.
-    init?(_ form: OperationEncoding) throws(DatabaseError) {
-        guard let code = Code(rawValue: form.code) else { return nil }
-        try Self.check(form.value.count, at: .highest)
-        var reader = ByteReader(form.value)
+    init?(_ encoding: OperationEncoding) throws(DatabaseError) {
+        guard let code = Code(rawValue: encoding.code) else { return nil }
+        try Self.check(encoding.value.count, at: .highest)
+        var reader = ByteReader(encoding.value)
         switch code {
         case .createShard: self = .createShard(try OwnedShard(from: &reader))
         case .dropShard: self = .dropShard(try OwnedShard(from: &reader).shard)
         case .ingested: self = .ingested(try IngestedRange(from: &reader))
         case .resync: self = .resync(reference: try reader.read())
-        case .sourceRevived: self = .sourceRevived(form.shard, form.epoch)
+        case .sourceRevived: self = .sourceRevived(encoding.shard, encoding.epoch)
         case .shard: self = .shard(try ShardCommand(from: &reader))
         }
     }
@@ -155,25 +156,25 @@ public struct ImportedRecord {
             value: value)
     }
 
-    init(_ form: OperationEncoding) throws(DatabaseError) {
-        let kindBits = form.bytes[OperationEncoding.recordFlagsOffset] & StoredValue.kindBits
+    init(_ encoding: OperationEncoding) throws(DatabaseError) {
+        let kindBits = encoding.bytes[OperationEncoding.recordFlagsOffset] & StoredValue.kindBits
         let isPage = kindBits >> 2 == ValueKind.page.rawValue
-        guard form.flags.contains(.conditional), form.key.count <= Limits.keyBytesMax,
-            form.value.count <= StoredValue.contentBytesMax(isLargePage: isPage)
+        guard encoding.flags.contains(.conditional), encoding.key.count <= Limits.keyBytesMax,
+            encoding.value.count <= StoredValue.contentBytesMax(isLargePage: isPage)
         else {
             throw DatabaseError(
                 .malformed,
-                "invalid imported record: key of \(form.key.count) bytes, value of"
-                    + " \(form.value.count) bytes, flags \(form.flags.rawValue)")
+                "invalid imported record: key of \(encoding.key.count) bytes, value of"
+                    + " \(encoding.value.count) bytes, flags \(encoding.flags.rawValue)")
         }
-        shard = form.shard
-        epoch = form.epoch
-        key = form.key
-        sequencer = form.expected
+        shard = encoding.shard
+        epoch = encoding.epoch
+        key = encoding.key
+        sequencer = encoding.expected
         flags =
-            form.bytes[OperationEncoding.recordFlagsOffset]
-            | (form.flags.contains(.tombstone) ? StorageLayout.tombstoneFlag : 0)
-        value = form.value
+            encoding.bytes[OperationEncoding.recordFlagsOffset]
+            | (encoding.flags.contains(.tombstone) ? StorageLayout.tombstoneFlag : 0)
+        value = encoding.value
         if flags > StorageLayout.tombstoneFlag { _ = try StoredValue(flags: flags, value) }
     }
 }

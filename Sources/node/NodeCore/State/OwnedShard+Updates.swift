@@ -50,7 +50,7 @@ extension WriteDecision {
         case .removed: effect = owned.isImporting ? .putTombstone : .remove
         case .put(let value): effect = .putNew(value)
         }
-        answer = operation.answer(with: outcome)
+        response = operation.response(with: outcome)
     }
 }
 
@@ -77,9 +77,9 @@ extension ClientOperation {
         return try ValueUpdate(value).apply(to: field, at: time, isField: true)
     }
 
-    fileprivate func answer(with outcome: ValueOutcome) -> Bytes {
+    fileprivate func response(with outcome: ValueOutcome) -> Bytes {
         var writer = ByteWriter()
-        outcome.answer.encode(into: &writer)
+        outcome.response.encode(into: &writer)
         if code == .updateName {
             writer.write(list: outcome.fields) { writer, field in field.encode(into: &writer) }
         }

@@ -168,7 +168,7 @@ public struct WriteDecision: Sendable {
     /// Why the operation took no effect.
     public var error: DatabaseError?
     /// What an update answers.
-    public var answer: Bytes = []
+    public var response: Bytes = []
 
     init(_ sequencer: Sequencer) { self.sequencer = sequencer }
 }

@@ -277,17 +277,17 @@ public struct StoredRecord {
     public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isOver(at: time) }
 
     /// What a read is answered, unless it wants fields of an inline hash (`ClientOperation.fieldNames`).
-    public func answer(to operation: ClientOperation) -> UnsafeRawBufferPointer {
+    public func response(to operation: ClientOperation) -> UnsafeRawBufferPointer {
         let namesFields = operation.code == .look && !operation.value.isEmpty
         // TTL asks for no fields, and needs the `PagedHashExpiry` in the content.
         if namesFields, value.kind == .pagedHash, value.deadline != .never { return body }
-        return answer(
+        return response(
             to: operation.code, withoutValue: operation.flags.contains(.withoutValue) || namesFields
         )
     }
 
     /// The same without an operation.
-    public func answer(to code: OperationCode, withoutValue: Bool) -> UnsafeRawBufferPointer {
+    public func response(to code: OperationCode, withoutValue: Bool) -> UnsafeRawBufferPointer {
         guard code == .look else {
             return withoutValue ? UnsafeRawBufferPointer(start: nil, count: 0) : value.content
         }

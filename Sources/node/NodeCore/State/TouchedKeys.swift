@@ -16,15 +16,15 @@ public struct TouchedKeys: Sendable {
         var keyCount: Int
         var hash: UInt64
         var effect: Effect
-        /// Where it is in `places`.
-        var place: Int
+        /// Where it is in `indexes`.
+        var index: Int
     }
 
     private var keys: Bytes = []
     private var slots: [Slot] = []
     /// The slot of each key, at the place that its hash names or the first free one behind that; -1: free, as at least
     /// half of them are. A dictionary would hash the hash.
-    private var places = [Int32](repeating: -1, count: 64)
+    private var indexes = [Int32](repeating: -1, count: 64)
     /// What can be taken back: the slots from here on, and effects on keys of those before.
     private var firstNew = 0
     private var overwritten: [(slot: Int, effect: Effect)] = []
@@ -32,7 +32,7 @@ public struct TouchedKeys: Sendable {
     public init() {}
 
     public mutating func removeAll() {
-        for slot in slots { places[slot.place] = -1 }
+        for slot in slots { indexes[slot.index] = -1 }
         keys.removeAll(keepingCapacity: true)
         slots.removeAll(keepingCapacity: true)
         keep()
@@ -55,30 +55,30 @@ public struct TouchedKeys: Sendable {
         while slots.count > firstNew {
             // The newest first, so that none is missed that lies behind a place which is free again.
             let slot = slots.removeLast()
-            places[slot.place] = -1
+            indexes[slot.index] = -1
             keys.removeLast(slot.keyCount)
         }
         keep()
     }
 
     public mutating func record(_ key: UnsafeRawBufferPointer, hash: UInt64, _ effect: Effect) {
-        let (slot, place) = find(key, hash)
+        let (slot, index) = find(key, hash)
         if let slot {
             if slot < firstNew { overwritten.append((slot, slots[slot].effect)) }
             slots[slot].effect = effect
             return
         }
-        places[place] = Int32(slots.count)
+        indexes[index] = Int32(slots.count)
         slots.append(
             Slot(
-                keyOffset: keys.count, keyCount: key.count, hash: hash, effect: effect, place: place
+                keyOffset: keys.count, keyCount: key.count, hash: hash, effect: effect, index: index
             ))
         keys.append(contentsOf: key)
-        if 2 * slots.count > places.count { grow() }
+        if 2 * slots.count > indexes.count { grow() }
     }
 
     /// The batch deletes the range: what it did before to keys in it counts no more.
-    public mutating func noteDeletion(of range: KeyRange) {
+    public mutating func recordDeletion(of range: KeyRange) {
         keys.withUnsafeBytes { keys in
             for index in slots.indices where slots[index].effect != .deleted {
                 let slot = slots[index]
@@ -96,9 +96,9 @@ public struct TouchedKeys: Sendable {
 
     /// The key's slot; or else the place for it.
     private func find(_ key: UnsafeRawBufferPointer, _ hash: UInt64) -> (slot: Int?, place: Int) {
-        var place = firstPlace(of: hash)
-        while places[place] >= 0 {
-            let index = Int(places[place])
+        var position = firstPlace(of: hash)
+        while indexes[position] >= 0 {
+            let index = Int(indexes[position])
             let slot = slots[index]
             let isSame =
                 slot.hash == hash && slot.keyCount == key.count
@@ -108,25 +108,25 @@ public struct TouchedKeys: Sendable {
                             rebasing: keys[slot.keyOffset..<slot.keyOffset + slot.keyCount]), key)
                         == 0
                 }
-            if isSame { return (index, place) }
-            place = next(place)
+            if isSame { return (index, position) }
+            position = next(position)
         }
-        return (nil, place)
+        return (nil, position)
     }
 
     private func firstPlace(of hash: UInt64) -> Int {
-        Int(truncatingIfNeeded: hash) & (places.count - 1)
+        Int(truncatingIfNeeded: hash) & (indexes.count - 1)
     }
 
-    private func next(_ place: Int) -> Int { (place + 1) & (places.count - 1) }
+    private func next(_ index: Int) -> Int { (index + 1) & (indexes.count - 1) }
 
     private mutating func grow() {
-        places = Array(repeating: -1, count: 2 * places.count)
+        indexes = Array(repeating: -1, count: 2 * indexes.count)
         for index in slots.indices {
-            var place = firstPlace(of: slots[index].hash)
-            while places[place] >= 0 { place = next(place) }
-            places[place] = Int32(index)
-            slots[index].place = place
+            var position = firstPlace(of: slots[index].hash)
+            while indexes[position] >= 0 { position = next(position) }
+            indexes[position] = Int32(index)
+            slots[index].index = position
         }
     }
 }

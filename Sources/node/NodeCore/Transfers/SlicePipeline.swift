@@ -18,7 +18,7 @@ struct SlicePipeline<Summary: PullSummary, Block> {
     private(set) var closed: [Slice] = []
     private(set) var open: Slice?
 
-    var hasRoom: Bool { closed.count < sliceWindow }
+    var hasSpace: Bool { closed.count < sliceWindow }
     var newest: Summary? { (open ?? closed.last)?.summary }
 
     mutating func append(_ blocks: [Block], _ summary: Summary) {

@@ -21,7 +21,7 @@ protocol ControllerLinkDelegate: AnyObject {
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError)
     /// `refusal` is nil if the controller has accepted the registration.
     func didAnswer(refusal: String?)
-    func receive(_ standing: ControllerStanding)
+    func receive(_ role: ControllerRole)
     func receive(_ commands: NodeCommands)
     func follow(_ update: MapUpdate) -> Bool
 }
@@ -93,7 +93,7 @@ final class ControllerLink {
         var heartbeat = delegate.heartbeat(
             sequence: sequence, shards: takeReports(), loadNumber: &loadNumber, isFirst: isFirst)
         // An older controller would take the padding before this field for a backup report.
-        if (connection.peer?.levels.highest ?? 0) < FormatVersion.loadReports.rawValue {
+        if (connection.peer?.formatVersions.highest ?? 0) < FormatVersion.loadReports.rawValue {
             heartbeat.load?.transactionalTables = []
         }
         connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }
@@ -174,7 +174,7 @@ extension ControllerLink: RPCConnectionDelegate {
         isAsked = true
         // A controller tells others the address from which it sees this node; one of the first release
         // repeats what it was told.
-        let isFirst = connection.peer?.levels == .first
+        let isFirst = connection.peer?.formatVersions == .first
         let registration = delegate.registration(
             reachedAt: isFirst ? connection.localAddress?.host : nil)
         connection.send(.register) { registration.encode(into: &$0) }
@@ -200,10 +200,10 @@ extension ControllerLink: RPCConnectionDelegate {
             // A controller that begins waits for every node, unless it is told that one is gone.
             for peer in context.peers.lost { reportUnreachable(peer) }
         case .standing:
-            let standing = try ControllerStanding(from: &reader)
-            delegate.receive(standing)
+            let role = try ControllerRole(from: &reader)
+            delegate.receive(role)
             // A standby knows no registrations; when it comes to act it wants one.
-            if !standing.isActing {
+            if !role.isActive {
                 (isRegistered, isAsked) = (false, false)
             } else if !isAsked {
                 register(connection)

@@ -45,7 +45,7 @@ final class ControllerLinks {
     /// Reports the end of a controller's command. Other waiters are ignored.
     func finish(
         _ waiter: Waiter, error: DatabaseError?, floor: Sequencer = .zero,
-        shards: [ShardHolding]? = nil
+        shards: [ShardInventory]? = nil
     ) {
         guard waiter.slot == Waiter.commandSlot else { return }
         send(

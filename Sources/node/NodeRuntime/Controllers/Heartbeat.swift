@@ -23,13 +23,13 @@ extension NodeServer {
             disks: diskReports,
             replicas: replicas.elements.map { replica in
                 var report = replica.report()
-                if !replica.isLed {
+                if !replica.isRaftGroup {
                     report.ranges = quorum.antiEntropy.reports(of: replica.id, all: isFirst)
                 }
                 return report
             }, shards: shards, load: hasLoad ? nil : loadReporter.latest,
             copies: replicas.elements.flatMap { $0.copyReports() } + quorum.restores.reports,
-            digests: maintenance.digests.reports(), marked: context.cluster.levels.marked,
+            digests: maintenance.digests.reports(), marked: context.cluster.formatVersions.marked,
             silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
             datedAhead: datedAhead, backup: backup.capture?.uploader.current.report)
     }
@@ -61,15 +61,15 @@ extension GroupReplica {
             case .learner: .learner
             }
         var report = ReplicaReport(
-            group: group, replica: id, role: isLed ? role : .leaderless,
+            group: group, replica: id, role: isRaftGroup ? role : .leaderless,
             state: isFailed ? .failed : snapshots.isReceiving ? .restoring : .active,
             term: core.term, lastTerm: core.lastPosition.term,
             lastIndex: core.lastPosition.index, commit: core.commit,
             applied: store.state.applied.index, leader: core.leader,
             isServing: isLeader && core.canPropose,
-            members: isLeader && isLed ? memberReports() : [])
+            members: isLeader && isRaftGroup ? memberReports() : [])
         if let failure, disk.failure == nil { report.failure = failure.message }
-        if context.level >= .bulkTransfers { report.shortage = snapshots.shortage }
+        if context.formatVersion >= .bulkTransfers { report.shortage = snapshots.shortage }
         return report
     }
 

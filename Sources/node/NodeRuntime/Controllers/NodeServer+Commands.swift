@@ -26,8 +26,8 @@ extension NodeServer {
             }
             return
         }
-        if let duties = message.duties {
-            backup.capture?.uploader.follow(duties, interval: message.uploadInterval)
+        if let assignments = message.assignments {
+            backup.capture?.uploader.follow(assignments, interval: message.uploadInterval)
         }
         for command in message.commands {
             perform(
@@ -91,8 +91,8 @@ extension NodeServer {
             backup.pages?.renew(range, of: table, in: group)
             controllers.finish(waiter, error: nil)
         case .hold(
-            let shard, let partitioning, let replica, let placement, let terms, let isFirst):
-            quorum.hold(shard, partitioning, replica, placement, terms, isFirst: isFirst, waiter)
+            let shard, let partitioning, let replica, let placement, let policy, let isFirst):
+            quorum.hold(shard, partitioning, replica, placement, policy, isFirst: isFirst, waiter)
         case .refill(let shard, let replica, let records, let awaited):
             controllers.finish(
                 waiter,
@@ -151,7 +151,7 @@ extension NodeServer {
         else {
             return controllers.finish(waiter, error: Self.notLeader)
         }
-        controllers.finish(waiter, error: nil, shards: replica.store.state.holdings)
+        controllers.finish(waiter, error: nil, shards: replica.store.state.inventories)
     }
 
     private func checkSplit(of shard: ShardID, in group: GroupID, _ waiter: Waiter) {
@@ -193,7 +193,7 @@ extension NodeServer {
         guard let replica = replicas[group], !replica.isFailed,
             replica.core.canPropose
         else {
-            return responder.answer(waiter, error: Self.notLeader)
+            return responder.reply(waiter, error: Self.notLeader)
         }
         do throws(DatabaseError) {
             if let objection = replica.store.state.objection(
@@ -210,7 +210,7 @@ extension NodeServer {
             try replica.handovers.checkProposal(command)
             try replica.enqueue(command, waiter: waiter)
         } catch {
-            responder.answer(waiter, error: error)
+            responder.reply(waiter, error: error)
         }
     }
 

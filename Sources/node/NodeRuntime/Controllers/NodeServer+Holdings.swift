@@ -17,7 +17,7 @@ extension NodeServer {
         let told = known.nodes.first { $0.id == context.cluster.node }?.rpcAddress
         let host = told.flatMap { try? SocketAddress.parse($0) }?.host
         let registered = registration(reachedAt: host ?? connection.localAddress?.host)
-        var head = NodeHoldings(
+        var head = NodeInventory(
             cluster: context.cluster.identity.cluster,
             node: Node(
                 id: context.cluster.node, name: registered.name, rpcAddress: registered.rpcAddress,
@@ -27,28 +27,30 @@ extension NodeServer {
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
             groups: Array(context.cluster.map.groups.elements))
         // Tools of lower format versions take no more than they know.
-        let levels = connection.peer?.levels ?? .first
-        if keyring.state.number > 0, levels.highest >= FormatVersion.authentication.rawValue {
+        let formatVersions = connection.peer?.formatVersions ?? .first
+        if keyring.state.number > 0, formatVersions.highest >= FormatVersion.authentication.rawValue
+        {
             var writer = ByteWriter()
             keyring.state.encode(into: &writer)
             head.security = writer.take()
         }
         connection.send(.holdings) { head.encodeHead(into: &$0) }
         for replica in replicas.elements {
-            var holding = replica.holding
-            holding.isLeaderless =
-                !replica.isLed && levels.highest >= FormatVersion.quorumTables.rawValue
-            connection.send(.holdings) { holding.encode(into: &$0) }
+            var inventory = replica.inventory
+            inventory.isLeaderless =
+                !replica.isRaftGroup
+                && formatVersions.highest >= FormatVersion.quorumTables.rawValue
+            connection.send(.holdings) { inventory.encode(into: &$0) }
         }
         connection.send(.holdings) { _ in }
     }
 }
 
 extension GroupReplica {
-    var holding: ReplicaHolding {
+    var inventory: ReplicaInventory {
         let state = store.state
         let membership = state.membership
-        return ReplicaHolding(
+        return ReplicaInventory(
             group: group, replica: id, engine: store.engineKind, disk: UInt8(disk.index),
             isServing: isLeader && core.canPropose && !isFailed, term: core.term,
             applied: state.applied.index,
@@ -59,6 +61,6 @@ extension GroupReplica {
             },
             learners: membership.learners.map(\.replica),
             isChanging: membership.isJoint || membership != core.membership,
-            shards: state.holdings)
+            shards: state.inventories)
     }
 }

@@ -34,7 +34,7 @@ extension NodeServer {
 
     private var laggingFollowers: [FollowerLag] {
         var lags: [NodeID: UInt64] = [:]
-        for replica in replicas.elements where replica.isLeader && replica.isLed {
+        for replica in replicas.elements where replica.isLeader && replica.isRaftGroup {
             let commit = replica.core.commit
             // A follower's position is unknown until it has responded to this leader.
             for follower in replica.core.progress

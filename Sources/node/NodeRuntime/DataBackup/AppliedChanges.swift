@@ -41,7 +41,7 @@ struct AppliedChanges: Sendable {
             }
         }
         for change in noted[part.noted] {
-            batches.withOperation(at: part.start + change.place) { operation in
+            batches.withOperation(at: part.start + change.index) { operation in
                 switch operation {
                 case .put(let key, let value): add(key, value, change.sequencer)
                 case .delete(let key): add(key, nil, change.sequencer)

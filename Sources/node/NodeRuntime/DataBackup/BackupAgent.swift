@@ -36,13 +36,15 @@ final class BackupAgent {
 
     /// Starts to capture changes, if there is a destination and the format version allows it.
     func open() {
-        guard capture == nil, context.level >= .dataBackup, let disk = disks.first else { return }
-        guard let place = context.settings.dataBackup else {
+        guard capture == nil, context.formatVersion >= .dataBackup, let disk = disks.first else {
+            return
+        }
+        guard let destination = context.settings.dataBackup else {
             return disk.worker.submit { [path = disk.path] in ChangeSpool.clear(path) }
         }
         do throws(DatabaseError) {
             let uploader = try ChangeUploader(
-                place.archive(of: context.cluster.identity.cluster),
+                destination.archive(of: context.cluster.identity.cluster),
                 spool: ChangeSpool(
                     in: disk.path, on: disk.volume, bytesMax: context.settings.backupSpoolBytes),
                 memoryBytes: memoryBytes, metrics: context.metrics, log: context.log,

@@ -49,7 +49,7 @@ final class ChangeCapture {
         let run = GroupRun(
             group: replica.backedUpGroup, before: before, terms: terms, through: last.index,
             mark: replica.mark,
-            events: replica.isLed
+            events: replica.isRaftGroup
                 ? changes.events : changes.events.map { $0.inStream(of: replica.id) })
         let start = changes.noted.isEmpty ? 0 : changes.batch.retainOperations()
         let count = noted.count
@@ -57,7 +57,7 @@ final class ChangeCapture {
         parts.append(
             AppliedChanges.Part(
                 run: run, start: start, noted: count..<noted.count, floors: changes.recordedFloors))
-        if changes.endsSpan, replica.isLed {
+        if changes.endsSpan, replica.isRaftGroup {
             checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
         }
         if changes.batch.keptByteCount >= Self.deliveryBytes { deliver() }

@@ -140,8 +140,8 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    func follow(_ duties: [BackupDuty], interval: Nanoseconds? = nil) {
-        edit { $0.tap.follow(duties, interval: interval) }
+    func follow(_ assignments: [UploadAssignment], interval: Nanoseconds? = nil) {
+        edit { $0.tap.follow(assignments, interval: interval) }
     }
 
     func didStore(_ progress: [BackupProgress]) {
@@ -243,7 +243,7 @@ final class ChangeUploader: Sendable {
         {
             do throws(DatabaseError) {
                 let (name, bytes) = try encode(shipment)
-                try noteStored(state.tap)
+                try recordStored(state.tap)
                 let number = try spool.write(name, bytes)
                 state.tap.didSpool(shipment, as: number, bytes: UInt64(bytes.count))
             } catch {
@@ -260,7 +260,7 @@ final class ChangeUploader: Sendable {
     private func settle(_ state: inout State) {
         (state.settledAt, state.unsettledBytes) = (state.now, 0)
         do throws(DatabaseError) {
-            try noteStored(state.tap)
+            try recordStored(state.tap)
         } catch {
             // A full disk must get its log back. Should the process end now, the backup starts
             // over.
@@ -271,15 +271,16 @@ final class ChangeUploader: Sendable {
         for number in state.tap.takeNeedless() { spool.delete(number) }
     }
 
-    private func noteStored(_ tap: ChangeTap) throws(DatabaseError) {
+    private func recordStored(_ tap: ChangeTap) throws(DatabaseError) {
         try spool.record(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
     }
 
     private func look(_ state: inout State) {
         if state.tap.takeHasJoined() { settle(&state) }
         var report = state.tap.report(state.problem, at: state.now)
-        for index in report.duties.indices {
-            report.duties[index].pagesDue = state.pagesDue[report.duties[index].group] ?? 1
+        for index in report.assignments.indices {
+            report.assignments[index].pagesDue =
+                state.pagesDue[report.assignments[index].group] ?? 1
         }
         let outlook = Outlook(
             report: report,

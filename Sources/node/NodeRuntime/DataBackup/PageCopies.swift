@@ -46,9 +46,10 @@ final class PageCopies {
         guard !isBusy, context.now >= notBefore else { return }
         isBusy = true
         renewed = []
-        let demands = uploader.current.report.duties.compactMap { duty in
-            replicas.replica(backedUpAs: duty.group).map {
-                PageDemand(group: duty.group, shards: $0.store.backedUpShards, gap: duty.gap)
+        let demands = uploader.current.report.assignments.compactMap { assignment in
+            replicas.replica(backedUpAs: assignment.group).map {
+                PageDemand(
+                    group: assignment.group, shards: $0.store.backedUpShards, gap: assignment.gap)
             }
         }
         run { [uploader] () throws(DatabaseError) in

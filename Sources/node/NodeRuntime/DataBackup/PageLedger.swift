@@ -12,7 +12,7 @@ struct PageDemand: Sendable {
     var group: GroupID
     /// Pages are taken of those that are owned.
     var shards: SortedRecords<ShardID, OwnedShard>
-    /// Changes up to there are lost (`DutyReport.gap`): pages in front of it lead nowhere.
+    /// Changes up to there are lost (`UploadReport.gap`): pages in front of it lead nowhere.
     var gap: LogIndex
 
     fileprivate var owned: some Sequence<OwnedShard> {

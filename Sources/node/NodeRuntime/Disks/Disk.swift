@@ -286,7 +286,7 @@ final class Disk {
             for (replica, position) in positions
             where !replica.isInstallingSnapshot && !replica.isFailed {
                 guard position.index <= replica.core.lastPosition.index else { continue }
-                let needed = replica.isLed ? backedUp : nil
+                let needed = replica.isRaftGroup ? backedUp : nil
                 let bound = needed.map { $0[replica.group] ?? LogPosition() } ?? position
                 spills.compact(
                     replica, upTo: position.index,
@@ -372,17 +372,17 @@ final class Disk {
         if let pending = reclaims.takeUnsaved() {
             worker.submit { [path] in ReclaimFile(in: path).save(pending) }
         }
-        let lacksRoom = lackOfSpareSpace != nil || lackOfRoom != nil
-        guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else {
+        let lacksSpace = lackOfSpareSpace != nil || lackOfSpace != nil
+        guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksSpace: lacksSpace) else {
             return
         }
         releaseReserves()
         // Not by the reclaimer: a checkpoint may wait for the room of files that it is to drop.
         let affected = engines.filter { work[$0.kind] != nil }.map(\.engine)
-        checkpoint(affected) { [unowned self] in compact(work, lacksRoom: lacksRoom) }
+        checkpoint(affected) { [unowned self] in compact(work, lacksSpace: lacksSpace) }
     }
 
-    private func compact(_ work: Reclaims.Work, lacksRoom: Bool) {
+    private func compact(_ work: Reclaims.Work, lacksSpace: Bool) {
         reclaims.handOver()
         let parts = engines.compactMap { kind, engine in
             work[kind].map { (kind: kind, engine: engine, ranges: $0) }
@@ -401,7 +401,7 @@ final class Disk {
             for error in parts.compactMap({ errors[$0.kind] }) { report(error) }
             reclaims.end(at: EventLoop.runningNow(), failed: Set(errors.keys))
             // The log holds the deleted records too.
-            if lacksRoom { logTrims.request(isAwaited: false) }
+            if lacksSpace { logTrims.request(isAwaited: false) }
             measure()
         }
     }
@@ -466,7 +466,7 @@ final class Disk {
         }
         metrics.engineFileOpens.increment(
             by: max(engineFigures.fileOpens, countedOpens) - countedOpens)
-        size.freeBytes = min(size.freeBytes, engineFigures.roomBytes)
+        size.freeBytes = min(size.freeBytes, engineFigures.spaceBytes)
         keepReserve()
     }
 

@@ -17,7 +17,7 @@ extension Disk {
     /// As the controllers hear of it.
     var state: DiskReport.State {
         if failure != nil { return .failed }
-        if lackOfRoom != nil { return .full }
+        if lackOfSpace != nil { return .full }
         return probes.isSlow ? .slow : .healthy
     }
 
@@ -30,7 +30,7 @@ extension Disk {
     }
 
     /// Why clients may write nothing but deletions here, or nil.
-    var lackOfRoom: DatabaseError? {
+    var lackOfSpace: DatabaseError? {
         guard space.isFull || probes.obstacle?.fault == .full else { return nil }
         return DatabaseError(
             .full,

@@ -26,7 +26,7 @@ protocol DiskLog: AnyObject {
     var bytesSinceOldestNeeded: UInt64 { get }
 
     var statistics: LogStatistics { get }
-    var pace: LogWriteLatency { get }
+    var writeLatency: LogWriteLatency { get }
     func probe()
     func takeWarning() -> String?
     var scrubJob: ScrubJob { get }

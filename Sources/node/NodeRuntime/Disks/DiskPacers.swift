@@ -44,6 +44,6 @@ extension WritePacing.Conditions {
         levelZeroFiles = lsm.levelZeroFiles
         compactionPendingBytes = lsm.compactionPendingBytes
         totalBytes = disk.size.totalBytes
-        freeBytes = disk.lackOfRoom == nil ? disk.size.freeBytes : 0
+        freeBytes = disk.lackOfSpace == nil ? disk.size.freeBytes : 0
     }
 }

@@ -52,10 +52,10 @@ final class DiskProbes {
         at log: any DiskLog, now: Instant,
         target: (_ turn: Int) throws(DatabaseError) -> (any EngineSnapshot, KeyRange)?
     ) throws(DatabaseError) {
-        let pace = log.pace
-        logDelay = pace.delay(at: now)
-        obstacle = pace.obstacle
-        if pace.wantsProbe(every: Self.interval, at: now) { log.probe() }
+        let writeLatency = log.writeLatency
+        logDelay = writeLatency.delay(at: now)
+        obstacle = writeLatency.obstacle
+        if writeLatency.wantsProbe(every: Self.interval, at: now) { log.probe() }
         engineDelay = read.delay(at: now)
         guard !read.isUnderWay, now >= readAt + Self.interval else { return }
         readAt = now
@@ -138,7 +138,7 @@ extension NodeServer {
     /// A write of the disk's log has been under way for very long: whatever this node leads from it
     /// goes to others, if they can make a majority without it.
     private func fence(_ disk: Disk) {
-        guard let startedAt = disk.log.pace.startedAt else { return }
+        guard let startedAt = disk.log.writeLatency.startedAt else { return }
         let age = EventLoop.runningNow() - startedAt
         let grace = controllers.isRegistered ? DiskProbes.controllerGrace : .zero
         guard age >= DiskProbes.handOverAfter + grace else { return }
@@ -169,8 +169,8 @@ extension NodeServer {
         let store = replica.store
         let shards = store.state.shards.elements
         var range = StorageLayout.range(store.id)
-        let place = shards.isEmpty ? 0 : Int(context.random.below(UInt64(shards.count)))
-        if let owned = shards.dropFirst(place).first {
+        let index = shards.isEmpty ? 0 : Int(context.random.below(UInt64(shards.count)))
+        if let owned = shards.dropFirst(index).first {
             range = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
             let deeper = range.start + [UInt8(truncatingIfNeeded: context.random.next())]
             if range.contains(deeper) { range.start = deeper }

@@ -62,7 +62,7 @@ struct DiskStorage {
         let btree = try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
         var logOptions = LogOptions()
         logOptions.expectExisting = request.expectExisting
-        logOptions.waitsForRoom = true
+        logOptions.waitsForSpace = true
         logOptions.operations.remove = { [deleter = pacers.logDeleter] path in
             deleter.delete(path) ? 0 : FileOperations.system.remove(path)
         }

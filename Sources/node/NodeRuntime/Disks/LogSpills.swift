@@ -167,7 +167,7 @@ final class LogSpills {
     }
 
     private func updateLimit(of replica: GroupReplica, shortfall: UInt64 = 0) {
-        guard replica.isLed, replica.context.level >= .bulkTransfers else { return }
+        guard replica.isRaftGroup, replica.context.formatVersion >= .bulkTransfers else { return }
         let (size, store) = (replica.disk.size, replica.store)
         let budget = SpillBudget(
             configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.context.settings.spillBytes,

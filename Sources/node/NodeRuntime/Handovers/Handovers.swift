@@ -246,7 +246,7 @@ final class Handovers {
     /// one move at a time, so there is at most one.
     func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
         // An upgrade that is not finalized can be rolled back to a release that knows no exchanges.
-        guard !store.isSuspect, context.level >= .handovers else { return nil }
+        guard !store.isSuspect, context.formatVersion >= .handovers else { return nil }
         return try awaitedShards().first { state.shards[$0.shard.id] == $0 }?.shard
     }
 

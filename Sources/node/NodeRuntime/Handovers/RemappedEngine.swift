@@ -188,7 +188,9 @@ final class RemappedEngine: StorageEngine {
 
     // MARK: Calls without keys
 
-    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool { try base.scrub(pace) }
+    func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+        try base.scrub(rateLimiter)
+    }
     var isHeldUp: Bool { base.isHeldUp }
     var statistics: EngineStatistics { base.statistics }
     func endWaiting() { base.endWaiting() }

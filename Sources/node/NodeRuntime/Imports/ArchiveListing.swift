@@ -43,7 +43,9 @@ final class ArchiveListing: Sendable {
         _ poll: () throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> ArchivedShard.Records? {
         let (plan, coverage) = try plan(records, shard)
-        guard let shardBreak = coverage.shardBreak(of: records.table, shard, before: records.moment)
+        guard
+            let shardBreak = coverage.shardBreak(
+                of: records.table, shard, before: records.recoveryPoint)
         else { return nil }
         do throws(DatabaseError) {
             var reader = try GapSkippingReader(archive, plan, shardBreak, from: start, poll: poll)
@@ -100,19 +102,19 @@ final class ArchiveListing: Sendable {
     ) throws(DatabaseError) -> StoredCopies {
         try coverage.withLock { (known) throws(DatabaseError) in
             // An earlier look may have come before the last changes of a replica, which alone had some write.
-            if let copies = known?.copies(of: records.table, range, at: records.moment),
+            if let copies = known?.copies(of: records.table, range, at: records.recoveryPoint),
                 copies.hasEveryWrite
             {
                 return copies
             }
             let found = try load()
             known = found
-            let copies = found.copies(of: records.table, range, at: records.moment)
+            let copies = found.copies(of: records.table, range, at: records.recoveryPoint)
             var intact = found.archive
             intact.unusable = []
             let losesWrites =
                 !isAssessed && !copies.hasEveryWrite && !found.archive.unusable.isEmpty
-                && Coverage(intact).copies(of: records.table, range, at: records.moment)
+                && Coverage(intact).copies(of: records.table, range, at: records.recoveryPoint)
                     .hasEveryWrite
             guard copies.isEnough, !losesWrites else {
                 // The next attempt finds what was put back meanwhile.
@@ -123,7 +125,8 @@ final class ArchiveListing: Sendable {
                     reason: unusable.isEmpty ? .tooFewReplicas : .unusable(unusable), known: nil,
                     next: nil)
                 throw Self.failure(
-                    gap, latest: found.newest(of: records.table, range, until: records.moment))
+                    gap,
+                    latest: found.newest(of: records.table, range, until: records.recoveryPoint))
             }
             return copies
         }
@@ -134,17 +137,19 @@ final class ArchiveListing: Sendable {
     ) throws(DatabaseError) -> (plan: RestorePlan, coverage: Coverage) {
         // A second caller waits for the listing of the first.
         try coverage.withLock { (known) throws(DatabaseError) in
-            if let known, let plan = try? known.plan(records.table, range, at: records.moment) {
+            if let known,
+                let plan = try? known.plan(records.table, range, at: records.recoveryPoint)
+            {
                 return (plan, known)
             }
             let found = try load()
             known = found
             do throws(CoverageGap) {
-                return (try found.plan(records.table, range, at: records.moment), found)
+                return (try found.plan(records.table, range, at: records.recoveryPoint), found)
             } catch {
                 // The next attempt finds what was put back meanwhile.
                 if case .unusable = error.reason { archive.forgetDamage() }
-                let nearest = found.nearest(to: records.moment, records.table)
+                let nearest = found.nearest(to: records.recoveryPoint, records.table)
                 throw Self.failure(error, latest: nearest.before)
             }
         }

@@ -75,7 +75,8 @@ final class ArchiveReads {
 
     /// Why the shard's records cannot be read; empty if they can.
     func problem(of shard: ShardID) -> String {
-        guard context.settings.dataBackup != nil || context.level >= .backupDestinations else {
+        guard context.settings.dataBackup != nil || context.formatVersion >= .backupDestinations
+        else {
             return
                 "node \(context.settings.name) cannot restore the records: backup.destination or data-backup.to is not set on it"
         }
@@ -167,16 +168,17 @@ final class ArchiveReads {
         }
         guard let free = readers.first(where: { $0.work == nil && !$0.isBusy }) else { return nil }
         let isForeign = records.cluster != context.cluster.identity.cluster
-        let isLed = replicas.replica(of: group)?.isLed ?? true
+        let isRaftGroup = replicas.replica(of: group)?.isRaftGroup ?? true
         let whole = owned.shard.range
         free.work = Reader.Work(
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
             source: ArchivedShard(
-                owned, keys: records.keys, isLed: isLed, omitsClaims: isLed && isForeign,
-                allowsLargeFields: context.level >= .largeFields
+                owned, keys: records.keys, isRaftGroup: isRaftGroup,
+                omitsClaims: isRaftGroup && isForeign,
+                allowsLargeFields: context.formatVersion >= .largeFields
             ) {
                 (range, poll) throws(DatabaseError) in
-                guard isLed else {
+                guard isRaftGroup else {
                     return try listing.openCopies(records, whole, from: range.start)
                 }
                 return try listing.open(records, range, of: whole, poll: poll)

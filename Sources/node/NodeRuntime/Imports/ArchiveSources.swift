@@ -31,7 +31,9 @@ final class ArchiveSources {
     func listing(for shard: ShardID, of cluster: UInt64) -> ArchiveListing? {
         if let order = orders[shard] { return try? open(order.source) }
         // Below format version 6 there are no orders, and no other source than the destination.
-        guard cluster == context.cluster.identity.cluster || context.level < .backupDestinations
+        guard
+            cluster == context.cluster.identity.cluster
+                || context.formatVersion < .backupDestinations
         else {
             return nil
         }

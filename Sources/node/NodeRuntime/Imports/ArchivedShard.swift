@@ -51,7 +51,7 @@ final class ArchivedShard: Sendable {
     private let keys: KeyRange
     private let prefix: Int
     /// The values that a quorum table keeps of a key may be more than one can be.
-    private let isLed: Bool
+    private let isRaftGroup: Bool
     /// Another cluster's claims in `_keys` hold its table IDs. Restored tables claim their names again.
     private let omitsClaims: Bool
     /// Before format version 7, replicas may be unable to decode a larger page.
@@ -62,12 +62,12 @@ final class ArchivedShard: Sendable {
     private let isGivenUp = Atomic(false)
 
     init(
-        _ owned: OwnedShard, keys: KeyRange, isLed: Bool = true, omitsClaims: Bool = false,
+        _ owned: OwnedShard, keys: KeyRange, isRaftGroup: Bool = true, omitsClaims: Bool = false,
         allowsLargeFields: Bool = false, open: @escaping Opening
     ) {
         self.allowsLargeFields = allowsLargeFields
         self.omitsClaims = omitsClaims
-        self.isLed = isLed
+        self.isRaftGroup = isRaftGroup
         range = owned.shard.range
         self.keys = keys
         prefix = owned.partitioning.prefixByteCount
@@ -189,7 +189,7 @@ final class ArchivedShard: Sendable {
         guard let body = change.record,
             StoredRecord(change.sequencer, body: body)?.isTombstone == false,
             change.key.count <= Limits.keyBytesMax + 2,
-            !isLed || body.count <= 1 + contentBytesMax(of: body)
+            !isRaftGroup || body.count <= 1 + contentBytesMax(of: body)
         else { return nil }
         return body
     }

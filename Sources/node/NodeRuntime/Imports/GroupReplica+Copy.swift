@@ -23,7 +23,11 @@ extension GroupReplica: ImportingReplica {
 
     /// Called every tick on the leader, and on every replica when a shard or a cursor has changed.
     func continueCopies() {
-        if context.level < .bulkTransfers { continueChunkedCopy() } else { chunkedCopy = nil }
+        if context.formatVersion < .bulkTransfers {
+            continueChunkedCopy()
+        } else {
+            chunkedCopy = nil
+        }
         shardTransfers.poll()
     }
 
@@ -63,20 +67,21 @@ extension GroupReplica: ImportingReplica {
         context.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
     }
 
-    func receive(_ answer: ShardRecords) {
-        if chunkedCopy?.receive(answer) == true { return }
-        if let fetch = copies.fetches[answer.token] {
-            resume(fetch, with: answer)
-        } else if let index = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
-        {
-            receivePart(answer, index)
-        } else if !programs.receive(answer) {
-            receiveForTransaction(answer)
+    func receive(_ response: ShardRecords) {
+        if chunkedCopy?.receive(response) == true { return }
+        if let fetch = copies.fetches[response.token] {
+            resume(fetch, with: response)
+        } else if let index = copies.pages.firstIndex(where: {
+            $0.unanswered[response.token] != nil
+        }) {
+            receivePart(response, index)
+        } else if !programs.receive(response) {
+            receiveForTransaction(response)
         }
     }
 
-    func isSound(_ answer: ShardRecords, asked: Instant) -> Bool {
-        if answer.error == nil, answer.digest == ShardRecords.digest(of: answer.records) {
+    func isSound(_ response: ShardRecords, asked: Instant) -> Bool {
+        if response.error == nil, response.digest == ShardRecords.digest(of: response.records) {
             return true
         }
         // Asked again, of another replica, once this one counts as silent.
@@ -131,9 +136,9 @@ extension GroupReplica: ImportingReplica {
         importProgress.reset()
         copies = ShardCopies()
         if isFailed { shardTransfers.reset() }
-        for page in pages { answerNotLeader(page.waiter) }
+        for page in pages { respondNotLeader(page.waiter) }
         for fetch in fetches.all {
-            for (_, waiter) in fetch.operations { answerNotLeader(waiter) }
+            for (_, waiter) in fetch.operations { respondNotLeader(waiter) }
         }
     }
 }

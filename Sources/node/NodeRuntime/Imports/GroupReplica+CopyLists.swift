@@ -44,11 +44,11 @@ extension GroupReplica {
         return true
     }
 
-    func receivePart(_ answer: ShardRecords, _ index: Int) {
-        guard let part = copies.pages[index].unanswered[answer.token],
-            isSound(answer, asked: copies.pages[index].parts[part].asked)
+    func receivePart(_ response: ShardRecords, _ index: Int) {
+        guard let part = copies.pages[index].unanswered[response.token],
+            isSound(response, asked: copies.pages[index].parts[part].asked)
         else { return }
-        copies.pages[index].take(answer)
+        copies.pages[index].take(response)
         if copies.pages[index].unanswered.isEmpty { finish(copies.pages.remove(at: index)) }
     }
 
@@ -66,11 +66,11 @@ extension GroupReplica {
     private func finishList(
         _ operation: ClientOperation, _ page: ShardCopies.Page
     ) throws(DatabaseError) {
-        guard core.canServeReads(at: context.now) else { return answerNotLeader(page.waiter) }
+        guard core.canServeReads(at: context.now) else { return respondNotLeader(page.waiter) }
         var overlays: [Bytes: ShardRecords] = [:]
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
         for part in page.parts where store.state.shards[part.request.shard]?.isImporting == true {
-            overlays[part.request.from] = part.answer
+            overlays[part.request.from] = part.response
         }
         _ = try serveList(operation, overlays: overlays, waiter: page.waiter)
     }
@@ -80,15 +80,15 @@ extension GroupReplica {
         let expired = copies.pages.filter { $0.deadline <= now }
         copies.pages.removeAll { $0.deadline <= now }
         for page in expired {
-            node.responder.answer(
+            node.responder.reply(
                 page.waiter,
                 error: DatabaseError(
                     .unavailable, "the source group of a moving shard does not respond"))
         }
         for index in copies.pages.indices {
             for part in copies.pages[index].parts.indices
-            where copies.pages[index].parts[part].answer == nil
-                && now - copies.pages[index].parts[part].asked >= ShardCopies.answerWait
+            where copies.pages[index].parts[part].response == nil
+                && now - copies.pages[index].parts[part].asked >= ShardCopies.responseWait
             {
                 copies.passOverReplica(asked: copies.pages[index].parts[part].asked, now: now)
                 copies.pages[index].parts[part].asked = now

@@ -95,21 +95,21 @@ extension GroupReplica {
                 token: token))
     }
 
-    func receiveForTransaction(_ answer: ShardRecords) {
+    func receiveForTransaction(_ response: ShardRecords) {
         markDirty()
-        let token = answer.token
+        let token = response.token
         guard let question = copies.transactions.question(token) else {
             return copies.transactions.pass(token)
         }
-        guard isSound(answer, asked: question.asked) else { return }
+        guard isSound(response, asked: question.asked) else { return }
         do throws(DatabaseError) {
             let owned = try store.state.owned(question.key.shard, question.key.epoch)
             // Its copy may be finished: then the record is here.
-            guard owned.isImporting, let record = answer.records.first else {
+            guard owned.isImporting, let record = response.records.first else {
                 return copies.transactions.pass(token)
             }
             // Watched records have no limit of bytes, and could use up the room that deletes need.
-            if question.need == .version, let lack = disk.lackOfRoom { throw lack }
+            if question.need == .version, let lack = disk.lackOfSpace { throw lack }
             guard copies.transactions.canLogMore else {
                 return copies.transactions.putBack(token)
             }
@@ -124,7 +124,8 @@ extension GroupReplica {
 
     func expireTransactions(_ now: Instant) {
         guard !copies.transactions.isEmpty else { return }
-        for (token, question) in copies.transactions.tick(at: now, silence: ShardCopies.answerWait)
+        for (token, question) in copies.transactions.tick(
+            at: now, silence: ShardCopies.responseWait)
         {
             copies.passOverReplica(asked: question.asked, now: now)
             ask(for: question.key, token)
@@ -135,6 +136,6 @@ extension GroupReplica {
     /// Records that were queued for them, or for fetches, may not reach the log.
     func abandonTransactions() {
         copies.loggedImports = LoggedImports()
-        for waiter in copies.transactions.removeAll() { answerNotLeader(waiter) }
+        for waiter in copies.transactions.removeAll() { respondNotLeader(waiter) }
     }
 }

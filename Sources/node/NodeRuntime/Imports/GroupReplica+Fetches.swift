@@ -59,18 +59,18 @@ extension GroupReplica {
     }
 
     /// The former owner has spoken: its record is logged in front of the operations.
-    func resume(_ fetch: PendingFetches.Fetch, with answer: ShardRecords) {
-        guard isSound(answer, asked: fetch.asked) else {
+    func resume(_ fetch: PendingFetches.Fetch, with response: ShardRecords) {
+        guard isSound(response, asked: fetch.asked) else {
             // As a rule the replica has yet to apply the fence. The next tick asks again, not the timeout.
             return copies.fetches.setAsked(fetch.token, to: .origin)
         }
         copies.fetches.remove(fetch.token)
         guard core.canPropose, let owned = try? store.state.owned(fetch.shard, fetch.epoch) else {
-            for (_, waiter) in fetch.operations { answerNotLeader(waiter) }
+            for (_, waiter) in fetch.operations { respondNotLeader(waiter) }
             return
         }
         do throws(DatabaseError) {
-            if let record = answer.records.first {
+            if let record = response.records.first {
                 let key = StorageLayout.key(store.id, owned.shard.table, fetch.routedKey)
                 let own = try key.withRawBytes { (key) throws(DatabaseError) in
                     try store.version(of: key)?.sequencer ?? .zero
@@ -87,7 +87,7 @@ extension GroupReplica {
                 }
             }
         } catch {
-            for (_, waiter) in fetch.operations { node.responder.answer(waiter, error: error) }
+            for (_, waiter) in fetch.operations { node.responder.reply(waiter, error: error) }
             return
         }
         let marked = fetch.operations.map { bytes, waiter in (Self.behindImport(bytes), waiter) }
@@ -144,7 +144,7 @@ extension GroupReplica {
                 return bytes.withUnsafeBytes { bytes in
                     var reader = ByteReader(bytes)
                     guard let operation = try? ClientOperation(from: &reader) else { return true }
-                    return answerUnlessBusy(operation, waiter, present, excerpt)
+                    return respondUnlessBusy(operation, waiter, present, excerpt)
                 }
             }
             return true
@@ -152,7 +152,7 @@ extension GroupReplica {
     }
 
     /// Answers with what the former owner holds. False: its router is busy.
-    private func answerUnlessBusy(
+    private func respondUnlessBusy(
         _ operation: ClientOperation, _ waiter: Waiter, _ record: StoredRecord?,
         _ excerpt: HashExcerpt?
     ) -> Bool {
@@ -161,7 +161,7 @@ extension GroupReplica {
         {
             return false
         }
-        answer(operation, waiter, ReadAnswer(record: record, excerpt: excerpt))
+        reply(operation, waiter, ReadResponse(record: record, excerpt: excerpt))
         return true
     }
 
@@ -170,14 +170,14 @@ extension GroupReplica {
         for fetch in copies.fetches.all(where: { $0.deadline <= now }) {
             copies.fetches.remove(fetch.token)
             for (_, waiter) in fetch.operations {
-                node.responder.answer(
+                node.responder.reply(
                     waiter,
                     error: DatabaseError(
                         .unavailable,
                         "the source group of moving shard \(fetch.shard) does not respond"))
             }
         }
-        for fetch in copies.fetches.all(where: { now - $0.asked >= ShardCopies.answerWait }) {
+        for fetch in copies.fetches.all(where: { now - $0.asked >= ShardCopies.responseWait }) {
             copies.fetches.setAsked(fetch.token, to: now)
             copies.passOverReplica(asked: fetch.asked, now: now)
             guard case .importing(.group(let source), _, _) = store.state.shards[fetch.shard]?.phase

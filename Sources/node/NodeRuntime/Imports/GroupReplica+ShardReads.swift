@@ -19,7 +19,7 @@ extension GroupReplica {
 
     /// Answers from what lies behind the fence, and gives up where much was deleted. `passesAll`: it does
     /// not, for a node that would take an answer without records for the end of the shard.
-    func answer(_ request: ShardReadRequest, passesAll: Bool = false) -> ShardRecords {
+    func response(_ request: ShardReadRequest, passesAll: Bool = false) -> ShardRecords {
         do throws(DatabaseError) {
             guard !isFailed, !isInstallingSnapshot else {
                 throw DatabaseError(
@@ -89,9 +89,9 @@ extension GroupReplica {
         if isDamaged {
             throw DatabaseError(.storageFailed, "a record of shard \(held.shard.id) is damaged")
         }
-        var answer = ShardRecords(
+        var response = ShardRecords(
             target: request.target, token: request.token, to: next, records: records)
-        answer.strain = context.times.strain
-        return answer
+        response.strain = context.times.strain
+        return response
     }
 }

@@ -9,7 +9,7 @@ import ShardCore
 struct ShardCopies {
     static let pageBytesMax: UInt32 = 256 << 10
     /// Silence after which the next replica of the former owner is asked.
-    static let answerWait = Nanoseconds.milliseconds(500)
+    static let responseWait = Nanoseconds.milliseconds(500)
     /// An operation that learns nothing of its key in this time is given back.
     static let operationWait = Nanoseconds.seconds(3)
     static let waitingOperationsMax = 10_000
@@ -20,7 +20,7 @@ struct ShardCopies {
         struct Part {
             var request: ShardReadRequest
             var asked: Instant
-            var answer: ShardRecords?
+            var response: ShardRecords?
         }
 
         var operation: Bytes
@@ -38,9 +38,9 @@ struct ShardCopies {
             unanswered = Dictionary(zip(parts.map(\.request.token), parts.indices)) { $1 }
         }
 
-        mutating func take(_ answer: ShardRecords) {
-            guard let part = unanswered.removeValue(forKey: answer.token) else { return }
-            parts[part].answer = answer
+        mutating func take(_ response: ShardRecords) {
+            guard let part = unanswered.removeValue(forKey: response.token) else { return }
+            parts[part].response = response
         }
     }
 

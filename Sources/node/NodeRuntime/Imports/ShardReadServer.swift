@@ -10,7 +10,7 @@ struct ShardRead {
     var request: ShardReadRequest
     /// May be this node.
     var requester: NodeID
-    /// See `GroupReplica.answer`.
+    /// See `GroupReplica.response`.
     var passesAll = false
     var came: Instant
 }
@@ -21,60 +21,62 @@ final class ShardReadServer {
     private let replicas: GroupReplicas
     /// The reads for which a turn had no time or the link no space, oldest first. A timer is set for them.
     private var waiting: [ShardRead] = []
-    private var ownAnswers: [ShardRecords] = []
+    private var ownResponses: [ShardRecords] = []
 
     init(_ context: NodeContext, replicas: GroupReplicas) {
         (self.context, self.replicas) = (context, replicas)
     }
 
-    var hasOwnAnswers: Bool { !ownAnswers.isEmpty }
+    var hasOwnResponses: Bool { !ownResponses.isEmpty }
 
     /// Delivers the responses to replicas on this node. Call at the end of a turn, when none of them is at work.
-    func deliverOwnAnswers() {
-        for answer in exchange(&ownAnswers, with: []) { replicas[answer.target]?.receive(answer) }
+    func deliverOwnResponses() {
+        for response in exchange(&ownResponses, with: []) {
+            replicas[response.target]?.receive(response)
+        }
     }
 
     func receive(_ read: ShardRead) {
         // The copy itself asks for one chunk at a time.
-        guard read.request.to != nil else { return answer(read) }
+        guard read.request.to != nil else { return respond(read) }
         if waiting.isEmpty {
             if read.came <= context.shares.shardReads.end(from: read.came),
-                context.peers.hasRoom(to: read.requester)
+                context.peers.hasSpace(to: read.requester)
             {
-                return answer(read)
+                return respond(read)
             }
-            answerShardReadsLater()
+            respondShardReadsLater()
         }
         waiting.append(read)
     }
 
-    private func answerShardReadsLater() {
+    private func respondShardReadsLater() {
         context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
             // Another replica has been asked for these.
             let start = context.now
-            var left = waiting.drop { start - $0.came > ShardCopies.answerWait }
+            var left = waiting.drop { start - $0.came > ShardCopies.responseWait }
             waiting = []
             while context.now <= start + TurnShares.engineShare, let read = left.popFirst() {
-                if context.peers.hasRoom(to: read.requester) {
-                    answer(read)
+                if context.peers.hasSpace(to: read.requester) {
+                    respond(read)
                 } else {
                     waiting.append(read)
                 }
             }
             waiting += left
-            if !waiting.isEmpty { answerShardReadsLater() }
+            if !waiting.isEmpty { respondShardReadsLater() }
         }
     }
 
-    private func answer(_ read: ShardRead) {
+    private func respond(_ read: ShardRead) {
         let request = read.request
         guard let replica = replicas[request.source] else { return }
-        let answer = replica.answer(request, passesAll: read.passesAll)
+        let response = replica.response(request, passesAll: read.passesAll)
         if request.to == nil {
-            let bytes = answer.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
+            let bytes = response.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
             replica.disk.scheduler.didServe(bytes: bytes)
         }
-        guard read.requester != context.cluster.node else { return ownAnswers.append(answer) }
-        context.peers.send(.shardRecords, to: read.requester) { answer.encode(into: &$0) }
+        guard read.requester != context.cluster.node else { return ownResponses.append(response) }
+        context.peers.send(.shardRecords, to: read.requester) { response.encode(into: &$0) }
     }
 }

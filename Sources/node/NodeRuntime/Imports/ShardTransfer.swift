@@ -72,17 +72,18 @@ final class ShardTransfer {
     func poll(as role: ImportContext.Role, cursor: CopyPosition) {
         settleProposal(cursor: cursor)
         let disk = replica.disk
-        var hasRoom = disk.lackOfRoom == nil && !(owned.isRestoring && disk.lackOfSpareSpace != nil)
+        var hasSpace =
+            disk.lackOfSpace == nil && !(owned.isRestoring && disk.lackOfSpareSpace != nil)
         // A slice that the log waits for may use the same space as log entries.
         if case .follower(.some, _) = role {
-            hasRoom = !disk.isSpent
+            hasSpace = !disk.isSpent
             puller.expedite()
         }
         let sliceBytes = SliceSize.bytes(
             rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk)
         let conditions = ImportContext(
             role: role, cursor: cursor, applied: replica.store.state.applied.index,
-            hasRoom: hasRoom, sliceBytes: min(sliceBytes, context.limits.sliceBytesMax),
+            hasSpace: hasSpace, sliceBytes: min(sliceBytes, context.limits.sliceBytesMax),
             now: context.now)
         for action in core.poll(conditions) { perform(action) }
     }
@@ -133,10 +134,10 @@ final class ShardTransfer {
 
     private func propose(_ blocks: [RecordBlock], _ command: LogCommand, _ summary: SliceSummary) {
         do throws(DatabaseError) {
-            let bytes = try command.encoded(for: replica.group, at: context.level)
+            let bytes = try command.encoded(for: replica.group, at: context.formatVersion)
             if sawRevivedSource, !replica.store.contents.importHints.hasRevivedSource(core.shard) {
                 let mark = try LogCommand.sourceRevived(core.shard, core.epoch)
-                    .encoded(for: replica.group, at: context.level)
+                    .encoded(for: replica.group, at: context.formatVersion)
                 try replica.enqueue(unawaited: mark)
             }
             for block in blocks {

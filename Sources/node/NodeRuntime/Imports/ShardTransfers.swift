@@ -106,7 +106,7 @@ final class ShardTransfers: TransferEndpoint {
     func willCommit(_ state: GroupState) {
         let changes = replica.store.changes
         var isSuspect = changes.contents.isSuspect
-        if context.level >= .bulkTransfers { changes.contents.importHints.startStoring() }
+        if context.formatVersion >= .bulkTransfers { changes.contents.importHints.startStoring() }
         for applied in changes.commands {
             if changes.contents.importHints.trackQuorumRecovery(
                 applied.command, effect: applied.effect)
@@ -114,7 +114,7 @@ final class ShardTransfers: TransferEndpoint {
                 isSuspect = true
             }
             // Nothing is ingested below format version 6.
-            if case .shard = applied.command, context.level < .bulkTransfers { continue }
+            if case .shard = applied.command, context.formatVersion < .bulkTransfers { continue }
             isSuspect =
                 applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
         }
@@ -146,7 +146,7 @@ final class ShardTransfers: TransferEndpoint {
         guard prepare() else { return }
         continueLog()
         // Followers need no check of the format version: only a leader starts their transfers.
-        let leads = replica.isLeader && context.level >= .bulkTransfers
+        let leads = replica.isLeader && context.formatVersion >= .bulkTransfers
         if leads, replica.mayCopy { startTransfers() }
         for (shard, transfer) in transfers.sortedByKey {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }
@@ -203,7 +203,7 @@ final class ShardTransfers: TransferEndpoint {
 
     /// Creates it if need be. Nil unless records of the shard remain to be copied.
     private func transfer(_ shard: ShardID, _ epoch: Epoch) -> ShardTransfer? {
-        guard replica.isLed, let owned = replica.store.state.shards.importing(shard, epoch),
+        guard replica.isRaftGroup, let owned = replica.store.state.shards.importing(shard, epoch),
             owned.cursor != .end
         else { return nil }
         if transfers[shard] == nil {

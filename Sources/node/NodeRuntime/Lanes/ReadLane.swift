@@ -65,9 +65,9 @@ final class ReadLane {
 
     /// Takes the reads that it answers out of the first of `frames`. `clock`: as `ReadTime` wants it. `isPostponed`: an earlier
     /// request for the key is not admitted yet. `replica`: asked once for a group.
-    func answer(
+    func response(
         _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
-        unconfirmed: UnconfirmedAnswers, timing: Timing? = nil,
+        unconfirmed: UnconfirmedResponses, timing: Timing? = nil,
         replica: (GroupID) -> Group?
     ) -> Outcome {
         var outcome = Outcome(timing: timing)
@@ -86,7 +86,7 @@ final class ReadLane {
             let operation = try ClientOperation(from: &reader)
             guard operation.isPlainRead, !passed.precede(operation), !isPostponed(operation),
                 let source = sources.source(of: operation.group, replica),
-                (try? answer(operation, token, from: source, unconfirmed, &outcome.timing)) == true
+                (try? respond(operation, token, from: source, unconfirmed, &outcome.timing)) == true
             else {
                 passed.add(operation)
                 outcome.yield.leftBytes += operation.bytes.count
@@ -112,9 +112,9 @@ final class ReadLane {
     }
 
     /// What it throws, the loop will tell.
-    private func answer(
+    private func respond(
         _ operation: ClientOperation, _ token: UInt32, from source: Source,
-        _ unconfirmed: UnconfirmedAnswers, _ timing: inout Timing?
+        _ unconfirmed: UnconfirmedResponses, _ timing: inout Timing?
     ) throws(DatabaseError) -> Bool {
         guard operation.key.count <= Self.recordBytesMax else { return false }
         let decision = source.admission.decide(
@@ -125,11 +125,11 @@ final class ReadLane {
         let names = try operation.fieldNames()
         return source.reader.get(key.bytes) { bytes in
             guard bytes?.count ?? 0 <= Self.recordBytesMax,
-                case .answer(let answer, let presentBytes) = ReadFinding(
+                case .response(let response, let presentBytes) = ReadFinding(
                     bytes, for: operation, names, at: source.time),
                 presentBytes <= Self.recordBytesMax
             else { return false }
-            answer.respond(operation) {
+            response.respond(operation) {
                 responses.writeResponse(token: token, flags: $0, sequencer: $1, payload: $2)
             }
             source.tally.add(

@@ -8,7 +8,7 @@ import Threads
 
 extension RequestIntake {
     /// Returns the sessions of which the loop has to read in this round. Others that have more go behind those that wait.
-    func answerInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession] {
+    func responseInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession] {
         // What a lane has left is read before it looks again.
         var forLoop = sessions.filter { $0.leftByLane != nil }
         let fresh = sessions.filter { $0.leftByLane == nil }
@@ -56,7 +56,7 @@ extension RequestIntake {
                 scale: $0)
         }
         let start = timing == nil ? Nanoseconds.zero : vitals.threadClock()
-        var outcome = session.lane.answer(
+        var outcome = session.lane.response(
             &session.unread, clock: clock,
             isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed, timing: timing,
             replica: { group in

@@ -9,7 +9,7 @@ import SystemdSupport
 protocol ChunkedCopyHost: ImportingReplica {
     var backlog: Backlog { get }
     func ask(_ request: ShardReadRequest)
-    func isSound(_ answer: ShardRecords, asked: Instant) -> Bool
+    func isSound(_ response: ShardRecords, asked: Instant) -> Bool
     func passOverSource(asked: Instant, now: Instant)
 }
 
@@ -51,10 +51,10 @@ final class ChunkedCopy {
     /// Called every tick and after every chunk.
     func advanceCopies(_ grant: IOGrant? = nil) {
         guard !replica.store.imports.isEmpty || !chunks.isEmpty, replica.mayCopy,
-            replica.disk.lackOfRoom == nil
+            replica.disk.lackOfSpace == nil
         else { return }
         let now = context.now
-        for id in replica.store.imports where context.level < .bulkTransfers {
+        for id in replica.store.imports where context.formatVersion < .bulkTransfers {
             guard let owned = replica.store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase
             else { continue }
@@ -62,7 +62,7 @@ final class ChunkedCopy {
                 let chunk = chunks[index]
                 // Applying one may take many turns.
                 let isSilent =
-                    now - chunk.asked >= ShardCopies.answerWait
+                    now - chunk.asked >= ShardCopies.responseWait
                     && (!chunk.isLogged || replica.backlog.entries.isEmpty)
                 guard chunk.cursor != cursor || isSilent else { continue }
                 if chunk.cursor != cursor {
@@ -95,10 +95,10 @@ final class ChunkedCopy {
                     bytesMax: UInt32(grant.chunkBytes)
                 ) { [weak self] chunk in
                     guard let self else { return }
-                    var answer = ShardRecords(
+                    var response = ShardRecords(
                         target: replica.group, token: token, to: chunk.to, records: chunk.records)
-                    answer.strain = context.times.strain
-                    _ = receive(answer)
+                    response.strain = context.times.strain
+                    _ = receive(response)
                 }
             }
         }
@@ -113,31 +113,31 @@ final class ChunkedCopy {
     }
 
     /// Returns false if the response is not for a chunk.
-    func receive(_ answer: ShardRecords) -> Bool {
-        guard let index = chunks.firstIndex(where: { $0.token == answer.token }) else {
+    func receive(_ response: ShardRecords) -> Bool {
+        guard let index = chunks.firstIndex(where: { $0.token == response.token }) else {
             return false
         }
-        install(answer, index)
+        install(response, index)
         return true
     }
 
     /// Logs a chunk: its records, then the command that moves the cursor behind them.
-    private func install(_ answer: ShardRecords, _ index: Int) {
+    private func install(_ response: ShardRecords, _ index: Int) {
         var chunk = chunks[index]
-        guard replica.isSound(answer, asked: chunk.asked), !chunk.isLogged,
+        guard replica.isSound(response, asked: chunk.asked), !chunk.isLogged,
             let owned = replica.store.state.shards[chunk.shard],
             case .importing(_, _, let cursor) = owned.phase, cursor == chunk.cursor
         else { return }
         let advance: Bytes
         do throws(DatabaseError) {
-            let end = answer.to.map {
+            let end = response.to.map {
                 // As short as it can be: places in the copy are logged, and keys may be long.
                 RoutedCut.key(
-                    between: answer.records.last?.routedKey ?? chunk.cursor, $0, .range)
+                    between: response.records.last?.routedKey ?? chunk.cursor, $0, .range)
             }
             advance = try LogCommand.shard(
                 .advance(owned.shard.id, owned.shard.epoch, from: chunk.cursor, to: end)
-            ).encoded(for: replica.group, at: context.level)
+            ).encoded(for: replica.group, at: context.formatVersion)
         } catch {
             context.log.warning(
                 "a shard copy is delayed",
@@ -148,19 +148,19 @@ final class ChunkedCopy {
             return progress.hold(owned, for: .seconds(60))
         }
         do throws(DatabaseError) {
-            for record in answer.records { try replica.enqueueImport(record, owned) }
+            for record in response.records { try replica.enqueueImport(record, owned) }
             try replica.enqueue(unawaited: advance)
         } catch {
             // Too much is waiting: the chunk comes again, and its records may come twice.
             return
         }
         chunk.isLogged = true
-        chunk.bytes = answer.records.reduce(0) {
+        chunk.bytes = response.records.reduce(0) {
             $0 + UInt64($1.routedKey.count + $1.body.count - 1)
         }
-        chunk.records = UInt64(answer.records.count)
+        chunk.records = UInt64(response.records.count)
         replica.disk.scheduler.charge(
-            .move, bytes: Int(chunk.bytes), peer: PeerLoad(strain: answer.strain))
+            .move, bytes: Int(chunk.bytes), peer: PeerLoad(strain: response.strain))
         chunk.asked = context.now
         chunks[index] = chunk
     }

@@ -97,7 +97,7 @@ final class PushedSnapshots {
         guard !replica.isFailed, chunk.to == replica.id, replica.isHeard(chunk.from, at: sender)
         else { return }
         // The sender repeats it for a while, and starts over later.
-        guard replica.disk.lackOfRoom == nil else { return }
+        guard replica.disk.lackOfSpace == nil else { return }
         do throws(DatabaseError) {
             guard let receiver = try receiver(for: chunk) else {
                 acknowledge(chunk.snapshot, of: chunk.from, next: 0, isRefused: true)
@@ -116,7 +116,7 @@ final class PushedSnapshots {
     /// Called every tick: goes on as soon as an engine that was held up can.
     func resume() {
         guard let receiver = incoming, receiver.hasWaiting, !replica.store.engine.isHeldUp,
-            replica.disk.lackOfRoom == nil
+            replica.disk.lackOfSpace == nil
         else { return }
         do throws(DatabaseError) {
             try write(receiver)

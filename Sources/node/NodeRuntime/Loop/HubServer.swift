@@ -50,7 +50,7 @@ final class HubServer {
     }
 
     private func leader(in term: HubTerm) -> GroupReplica? {
-        guard let replica = replicas[term.group], replica.isLed, !replica.isFailed,
+        guard let replica = replicas[term.group], replica.isRaftGroup, !replica.isFailed,
             replica.isLeader, replica.core.term == term.term
         else { return nil }
         return replica

@@ -38,7 +38,7 @@ final class InboundConnection: RPCConnectionDelegate {
         switch (kind, role) {
         case (.requests, .router), (.requests, .operatorTool), (.quorumRequests, .router):
             guard let session else { return }
-            try node.intake.receiveRequests(&reader, isLed: kind == .requests, session)
+            try node.intake.receiveRequests(&reader, isRaftGroup: kind == .requests, session)
         case (.quorumRequests, .node):
             guard sender != .none else { return }
             while !reader.isAtEnd {
@@ -46,10 +46,10 @@ final class InboundConnection: RPCConnectionDelegate {
             }
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
-                node.quorum.receive(try QuorumAnswer(from: &reader))
+                node.quorum.receive(try QuorumReply(from: &reader))
             }
         case (.writeInquiry, .router):
-            try node.answer(WriteInquiry(from: &reader), on: connection)
+            try node.respond(WriteInquiry(from: &reader), on: connection)
         case (.hubInput, .router):
             guard let session else { return }
             node.hub.receive(try HubInput(from: &reader), from: session)
@@ -71,7 +71,7 @@ final class InboundConnection: RPCConnectionDelegate {
             node.shardReads.receive(
                 ShardRead(
                     request: try ShardReadRequest(from: &reader), requester: peer.node,
-                    passesAll: peer.levels == .first, came: node.now))
+                    passesAll: peer.formatVersions == .first, came: node.now))
         case (.shardRecords, .node):
             let records = try ShardRecords(from: &reader)
             node.replicas[records.target]?.receive(records)

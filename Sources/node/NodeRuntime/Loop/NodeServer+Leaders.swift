@@ -12,7 +12,9 @@ extension NodeServer {
     func openSession(_ connection: RPCConnection) -> RouterSession {
         let session = sessions.open(connection)
         for replica in replicas.elements
-        where replica.isLed && replica.isLeader && replica.core.canPropose && !replica.isFailed {
+        where replica.isRaftGroup && replica.isLeader && replica.core.canPropose
+            && !replica.isFailed
+        {
             sendLeader(to: session, replica)
         }
         return session
@@ -29,7 +31,7 @@ extension NodeServer {
         for session in sessions.all where !session.connection.isCongested {
             if costs.isMeasuring { session.announceCosts() }
             for replica in replicas.elements
-            where replica.isLed && !replica.isFailed && replica.core.canServeReads(at: now) {
+            where replica.isRaftGroup && !replica.isFailed && replica.core.canServeReads(at: now) {
                 sendLeader(to: session, replica)
             }
         }
@@ -43,7 +45,7 @@ extension NodeServer {
 
     /// No answer from a replica that does not lead in that term, or has not applied yet what its predecessors
     /// logged: the router asks again.
-    func answer(_ inquiry: WriteInquiry, on connection: RPCConnection) {
+    func respond(_ inquiry: WriteInquiry, on connection: RPCConnection) {
         guard let replica = replicas[inquiry.group], !replica.isFailed, replica.core.canPropose,
             replica.core.term == inquiry.term
         else { return }
@@ -72,7 +74,7 @@ extension ByteWriter {
         case .never: writeResponse(token: write.token, error: .unavailable, payload: nothing)
         case .unknown: writeResponse(token: write.token, error: .unknownOutcome, payload: nothing)
         case .ended(let outcome):
-            let payload = outcome.error.map { Bytes($0.message.utf8) } ?? outcome.answer
+            let payload = outcome.error.map { Bytes($0.message.utf8) } ?? outcome.response
             payload.withUnsafeBytes {
                 writeResponse(
                     token: write.token, error: outcome.error?.code,

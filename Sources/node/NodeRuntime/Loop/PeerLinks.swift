@@ -23,7 +23,7 @@ final class PeerLink {
     private var frameStart = -1
     private(set) var isQueued = false
     /// The highest that both sides know.
-    private var level = FormatVersion.first
+    private var formatVersion = FormatVersion.first
     /// The last thing that was seen of the peer is a connection refused or broken.
     fileprivate(set) var isLost = false
     /// Messages that were dropped: no connection, or too much unsent.
@@ -47,7 +47,7 @@ final class PeerLink {
             return
         }
         if frameStart < 0 { frameStart = Frame.begin(.peerMessages, in: &output) }
-        message.encode(into: &output, for: level)
+        message.encode(into: &output, for: formatVersion)
         if output.count - frameStart > Self.frameBytes { endFrame() }
         queue()
     }
@@ -98,8 +98,8 @@ final class PeerLink {
 extension PeerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
         isLost = false
-        let highest = connection.peer?.levels.highest ?? 0
-        level = FormatVersion.allCases.last { $0.rawValue <= highest } ?? .first
+        let highest = connection.peer?.formatVersions.highest ?? 0
+        formatVersion = FormatVersion.allCases.last { $0.rawValue <= highest } ?? .first
         meter.connectionDidOpen()
         connection.didMeasure = { [weak self, unowned links] trip in
             self?.meter.record(ping: trip.duration)
@@ -170,7 +170,7 @@ final class PeerLinks {
     }
 
     /// For frames that can wait, and must not crowd out replication.
-    func hasRoom(to node: NodeID) -> Bool {
+    func hasSpace(to node: NodeID) -> Bool {
         (links[node]?.unsentBytes ?? 0) < PeerLink.backlogBytesMax / 4
     }
 

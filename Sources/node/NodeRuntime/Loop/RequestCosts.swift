@@ -62,7 +62,7 @@ final class RequestCosts {
         timer.exclude(time)
         tableLoads.add(time: time, to: table)
         load.add(time: time, to: parts, group: group)
-        if context.level >= .measuredLoad {
+        if context.formatVersion >= .measuredLoad {
             sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
         }
     }
@@ -146,7 +146,7 @@ final class RequestCosts {
     }
 
     func endTurn() {
-        isMeasuring = hasClock && context.level >= .measuredLoad
+        isMeasuring = hasClock && context.formatVersion >= .measuredLoad
         guard isMeasuring else { return }
         let metrics = context.metrics
         let otherWork =

@@ -13,12 +13,12 @@ final class RequestCounter {
     @exclusivity(unchecked) var unchargedWrites = CostBatch()
     private let store: ReplicaStore
     private let group: GroupID
-    private let isLed: Bool
+    private let isRaftGroup: Bool
     private let costs: RequestCosts
 
     init(of store: ReplicaStore, costs: RequestCosts) {
         (self.store, self.costs) = (store, costs)
-        (group, isLed) = (store.group, store.ranges == nil)
+        (group, isRaftGroup) = (store.group, store.ranges == nil)
     }
 
     /// Counts a request for one record; `store.key` holds its key. What is carried out again
@@ -40,9 +40,9 @@ final class RequestCounter {
         if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
         costs.tableLoads.add(
             to: owned.shard.table, operations: 1, records: 1, received: bytes,
-            nodeTime: costs.count(NodeTime(isWrite: isWrite, bytes: bytes), isQuorum: !isLed))
+            nodeTime: costs.count(NodeTime(isWrite: isWrite, bytes: bytes), isQuorum: !isRaftGroup))
         costs.addToBatch(request, bytes: bytes)
-        if isWrite, costs.isMeasuring, isLed { unchargedWrites.add(request, bytes: bytes) }
+        if isWrite, costs.isMeasuring, isRaftGroup { unchargedWrites.add(request, bytes: bytes) }
         costs.load.count(owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
 
@@ -64,7 +64,7 @@ final class RequestCounter {
     func countList(_ parts: [OwnedShard], from: Bytes, _ waiter: Waiter) {
         admittedReads += 1
         if let first = parts.first {
-            let time = costs.count(NodeTime(isWrite: false, bytes: 0), isQuorum: !isLed)
+            let time = costs.count(NodeTime(isWrite: false, bytes: 0), isQuorum: !isRaftGroup)
             costs.tableLoads.add(to: first.shard.table, operations: 1, nodeTime: time)
             costs.addToBatch(costRequest(first, waiter), bytes: 0)
         }

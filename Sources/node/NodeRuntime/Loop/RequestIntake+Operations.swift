@@ -31,7 +31,7 @@ extension RequestIntake {
                 }
             }
         } catch {
-            responder.answer(waiter, error: error)
+            responder.reply(waiter, error: error)
         }
     }
 
@@ -93,14 +93,14 @@ extension RequestIntake {
     /// False when the operation has to come again later.
     private func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard let replica = replicas[operation.group], !replica.isFailed else {
-            responder.answer(
+            responder.reply(
                 waiter,
                 error: DatabaseError(
                     .notLeader, "this node has no replica of group \(operation.group)"))
             return true
         }
         guard context.refusesRequests else { return replica.admit(operation, waiter) }
-        replica.answerNotLeader(waiter)
+        replica.respondNotLeader(waiter)
         return true
     }
 

@@ -37,10 +37,10 @@ extension RequestIntake {
                 (reader, frame) throws(DatabaseError) in
                 guard !budget.isSpent else { return false }
                 let before = reader.remaining
-                let place = try addKeysRead(&reader, isLed: frame.isLed, to: &rounds)
+                let index = try addKeysRead(&reader, isRaftGroup: frame.isLed, to: &rounds)
                 let steps = (before - reader.remaining) / Self.stepBytes
-                guard let place else { return budget.admit(keys: 0, bytes: 0, steps: steps) }
-                return rounds[place].wanted.endPart {
+                guard let index else { return budget.admit(keys: 0, bytes: 0, steps: steps) }
+                return rounds[index].wanted.endPart {
                     budget.admit(keys: $0, bytes: $1, steps: steps)
                 }
             }
@@ -56,37 +56,37 @@ extension RequestIntake {
 
     /// By the next request. Returns the place of its round; nil when it has none, or no replica would take it.
     private func addKeysRead(
-        _ reader: inout ByteReader, isLed: Bool, to rounds: inout [Round]
+        _ reader: inout ByteReader, isRaftGroup: Bool, to rounds: inout [Round]
     ) throws(DatabaseError) -> Int? {
-        func place(of replica: GroupReplica) -> Int? {
+        func position(of replica: GroupReplica) -> Int? {
             replica.isFailed ? nil : rounds.firstIndex { $0.engine === replica.store.engine }
         }
-        guard isLed else {
+        guard isRaftGroup else {
             let request = try QuorumRequest(from: &reader)
-            guard let replica = replicas[owner: request.replica], let place = place(of: replica)
+            guard let replica = replicas[owner: request.replica], let index = position(of: replica)
             else {
                 return nil
             }
-            replica.store.addKeysRead(taking: request, to: &rounds[place].wanted)
-            return place
+            replica.store.addKeysRead(taking: request, to: &rounds[index].wanted)
+            return index
         }
         _ = try reader.readUInt32()
         let operation = try ClientOperation(from: &reader)
         guard let replica = replicas[operation.group],
-            replica.isLeader || operation.flags.contains(.stale), let place = place(of: replica)
+            replica.isLeader || operation.flags.contains(.stale), let index = position(of: replica)
         else { return nil }
-        replica.store.addKeysRead(taking: operation, to: &rounds[place].wanted)
-        return place
+        replica.store.addKeysRead(taking: operation, to: &rounds[index].wanted)
+        return index
     }
 
-    /// For the backlog of `replica` from the entry at `place` on, and then for those that apply after it in this turn:
+    /// For the backlog of `replica` from the entry at `index` on, and then for those that apply after it in this turn:
     /// with many groups each has only a write or two.
-    func readAhead(from place: Int, of replica: GroupReplica, then others: ArraySlice<GroupReplica>)
+    func readAhead(from index: Int, of replica: GroupReplica, then others: ArraySlice<GroupReplica>)
     {
         let engine = replica.store.engine
         var wanted = WantedKeys()
         var budget = ReadAheadBudget(keys: readAheadCount(of: engine))
-        replica.gather(from: place, into: &wanted, &budget)
+        replica.gather(from: index, into: &wanted, &budget)
         for other in others.prefix(readAheadMin)
         where other.store.engine === engine && other.backlog.isDue {
             other.gather(from: 0, into: &wanted, &budget)
@@ -97,10 +97,10 @@ extension RequestIntake {
 
 extension GroupReplica {
     fileprivate func gather(
-        from place: Int, into wanted: inout WantedKeys, _ budget: inout ReadAheadBudget
+        from index: Int, into wanted: inout WantedKeys, _ budget: inout ReadAheadBudget
     ) {
         let isAwaited = isAwaited
-        for entry in backlog.entries[place...] {
+        for entry in backlog.entries[index...] {
             guard !budget.isSpent else { return }
             var steps = 0
             entry.payload.withUnsafeBytes { payload in

@@ -55,21 +55,22 @@ final class RequestIntake {
     /// ones, as if it were still on its way: so the order of a connection stays. While engines read ahead, or
     /// lanes are wanted, all wait for the end of the turn, so that many frames are dealt with together.
     func receiveRequests(
-        _ reader: inout ByteReader, isLed: Bool, _ session: RouterSession
+        _ reader: inout ByteReader, isRaftGroup: Bool, _ session: RouterSession
     ) throws(DatabaseError) {
-        if isLed {
+        if isRaftGroup {
             context.metrics.requestFrames.increment()
             session.didReceiveFrame()
             laneScheduler.didReceive(bytes: reader.remaining)
         }
         let now = now
         let frame = (
-            isLed, context.times.arrival(at: now, busyNanoseconds: context.loop.busyNanoseconds)
+            isRaftGroup,
+            context.times.arrival(at: now, busyNanoseconds: context.loop.busyNanoseconds)
         )
         let isFirst = session.unread.isEmpty
         // Not behind the timer of another session's backlog.
         let isForLanes =
-            isLed && !readsLater && laneScheduler.isWanted(unread: reader.remaining, at: now)
+            isRaftGroup && !readsLater && laneScheduler.isWanted(unread: reader.remaining, at: now)
         if isFirst, !wantsReadAhead, !isForLanes {
             var allowance = Allowance(end: context.shares.requests.end(from: now), requests: .max)
             try read(&reader, frame, session, &allowance)
@@ -174,7 +175,7 @@ final class RequestIntake {
             if session.isBacklogged { suspend(session) } else { open.append(session) }
         }
         if laneScheduler.isWanted(unread: open.reduce(0) { $0 + $1.unread.byteCount }, at: now) {
-            open = answerInLanes(open, until: end)
+            open = responseInLanes(open, until: end)
         }
         guard !open.isEmpty else { return }
         let counts =

@@ -139,7 +139,7 @@ extension Waiter {
 }
 
 extension NodeServer {
-    func measureAnswers() {
+    func measureResponses() {
         let now = now
         context.times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
         let slowBound = context.times.slowBound

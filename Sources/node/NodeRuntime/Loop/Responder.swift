@@ -12,7 +12,7 @@ final class Responder {
     private let controllers: ControllerLinks
     private let quorum: QuorumService
     private let observer: (any NodeObserver)?
-    @exclusivity(unchecked) var unconfirmed = UnconfirmedAnswers()
+    @exclusivity(unchecked) var unconfirmed = UnconfirmedResponses()
 
     init(
         _ context: NodeContext, sessions: RouterSessions, controllers: ControllerLinks,
@@ -23,14 +23,14 @@ final class Responder {
     }
 
     /// Does nothing if the connection of the request is closed.
-    func answer(
+    func reply(
         _ waiter: Waiter, flags: ResponseFlags, sequencer: Sequencer,
         payload: UnsafeRawBufferPointer? = nil
     ) {
         if waiter.slot == Waiter.commandSlot {
             controllers.finish(waiter, error: nil, floor: sequencer)
         } else if waiter.slot == Waiter.rangeSlot {
-            if let payload { quorum.answerRange(waiter, payload) }
+            if let payload { quorum.respondRange(waiter, payload) }
         } else {
             respond(waiter, .ok) {
                 $0.writeResponse(
@@ -41,14 +41,14 @@ final class Responder {
         }
     }
 
-    func answer(_ waiter: Waiter, error: DatabaseError, sequencer: Sequencer = .zero) {
+    func reply(_ waiter: Waiter, error: DatabaseError, sequencer: Sequencer = .zero) {
         if waiter.slot == Waiter.commandSlot {
             controllers.finish(waiter, error: error)
         } else if waiter.slot == Waiter.rangeSlot {
-            quorum.answerRange(waiter, error: error)
+            quorum.respondRange(waiter, error: error)
         } else if error.code == .notLeader {
             // Routers read a hint there, never a sentence.
-            answerNotLeader(waiter, LeaderHint(term: .none, node: .none))
+            respondNotLeader(waiter, LeaderHint(term: .none, node: .none))
         } else {
             let message = Bytes(error.message.utf8)
             // The request is valid and was not applied: the router retries it with the next leader.
@@ -63,12 +63,12 @@ final class Responder {
         }
     }
 
-    func answerNotLeader(_ waiter: Waiter, _ hint: LeaderHint) {
+    func respondNotLeader(_ waiter: Waiter, _ hint: LeaderHint) {
         if waiter.slot == Waiter.commandSlot {
             controllers.finish(
                 waiter, error: DatabaseError(.notLeader, "another replica is the leader"))
         } else if waiter.slot == Waiter.rangeSlot {
-            quorum.answerRange(
+            quorum.respondRange(
                 waiter, error: DatabaseError(.notLeader, "the replica is not accepting requests"))
         } else {
             var writer = ByteWriter()
@@ -94,14 +94,14 @@ final class Responder {
         _ waiter: Waiter, _ result: RequestResult, _ body: (inout ByteWriter) -> Void
     ) {
         if waiter.confirmation != 0 {
-            switch unconfirmed.answer(waiter.confirmation, isError: result != .ok) {
+            switch unconfirmed.response(waiter.confirmation, isError: result != .ok) {
             case .send: break
             case .keep:
                 var response = ByteWriter()
                 body(&response)
                 return unconfirmed.hold(response.take(), for: waiter)
             case .refuse:
-                return answerNotLeader(waiter, LeaderHint(term: .none, node: .none))
+                return respondNotLeader(waiter, LeaderHint(term: .none, node: .none))
             }
         }
         guard let session = sessions.session(of: waiter) else { return }

@@ -8,9 +8,9 @@ import WireProtocol
 /// Collects the responses of one turn in frames of a few megabytes.
 final class RouterSession {
     static let frameBytes = 4 << 20
-    /// An answer of more bytes than `largeAnswerBytes` waits while so many are on their way.
+    /// An answer of more bytes than `largeResponseBytes` waits while so many are on their way.
     static let unsentBytesMax = 2 << 20
-    static let largeAnswerBytes = 16 << 10
+    static let largeResponseBytes = 16 << 10
     /// No further request is executed while the unsent responses exceed this size.
     private static let backlogBytesMax = 16 << 20
     /// The same for postponed requests. As much as a router leaves unanswered, so that one busy key does not hold up
@@ -49,7 +49,7 @@ final class RouterSession {
     /// Whether another answer of `bytes` would hold up those of others: the router's other clients, and
     /// the requests that wait for the end of this turn.
     func isBusy(for bytes: Int) -> Bool {
-        bytes > Self.largeAnswerBytes
+        bytes > Self.largeResponseBytes
             && output.count + connection.pendingBytes >= Self.unsentBytesMax
     }
 

@@ -25,7 +25,7 @@ final class PageSweep {
     }
 
     func step() {
-        guard !isScheduled, context.level >= .programs else { return }
+        guard !isScheduled, context.formatVersion >= .programs else { return }
         progress.beginStep(at: context.now)
         for (replica, owned) in shards() {
             guard let start = progress.enter(owned.shard.id) else { continue }
@@ -52,7 +52,9 @@ final class PageSweep {
         let tables = context.cluster.map.tables.elements.filter { $0.database != nil }.map(\.id)
         guard !tables.isEmpty else { return [] }
         return replicas.all
-            .filter { $0.isLed && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot }
+            .filter {
+                $0.isRaftGroup && $0.core.canPropose && !$0.isFailed && !$0.isInstallingSnapshot
+            }
             .flatMap { replica in
                 replica.store.state.shards.elements
                     .filter {

@@ -8,13 +8,13 @@ import StorageAPI
 extension StoreSizes {
     /// Called with every batch that the engine has taken.
     mutating func record(_ changes: EngineChanges) {
-        if changes.changedState { noteChangedShards() }
+        if changes.changedState { recordChangedShards() }
         guard !isEmpty else { return }
         changes.batch.forEachOperation { operation in
             switch operation {
             case .put(let key, let value):
-                noteWrite(to: key, value: value)
-            case .delete(let key): noteWrite(to: key, value: nil)
+                recordWrite(to: key, value: value)
+            case .delete(let key): recordWrite(to: key, value: nil)
             case .deleteRange(let from, let to):
                 invalidate(KeyRange(start: Bytes(from), end: Bytes(to)))
             }

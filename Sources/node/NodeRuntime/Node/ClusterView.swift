@@ -7,7 +7,7 @@ import WireProtocol
 
 struct ClusterView {
     private(set) var identity: NodeIdentity
-    var levels: NodeFormatUpgrade
+    var formatVersions: NodeFormatUpgrade
     private(set) var map = ClusterMap(.withoutShards)
     /// What the newest map of an earlier run said; counts until there is one.
     private var keptBook = AddressBook()
@@ -15,7 +15,7 @@ struct ClusterView {
     init(_ known: NodeIdentity.Found?, diskCount: Int) {
         identity =
             known?.identity ?? NodeIdentity(node: .none, cluster: 0, disk: 0, diskCount: diskCount)
-        levels = NodeFormatUpgrade(known?.levels ?? DiskFormatVersions())
+        formatVersions = NodeFormatUpgrade(known?.levels ?? DiskFormatVersions())
     }
 
     /// `.none` until a controller takes this node in.

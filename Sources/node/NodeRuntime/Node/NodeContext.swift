@@ -54,12 +54,13 @@ final class NodeContext {
     var versionTime: UInt64 { clockOffset.bounded(EventLoop.wallClockNanoseconds(), at: now) }
 
     /// The finalized format version, as far as this node knows. The node writes no newer format. It never falls.
-    var level: FormatVersion { cluster.levels.onDisk.inForce }
+    var formatVersion: FormatVersion { cluster.formatVersions.onDisk.finalized }
 
     func hello(expects: NodeID = .none) -> Hello {
         Hello(
             role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,
-            name: settings.name, version: BuildInfo.version, levels: .own(from: level),
+            name: settings.name, version: BuildInfo.version,
+            formatVersions: .own(from: formatVersion),
             supportsTelemetry: true)
     }
 

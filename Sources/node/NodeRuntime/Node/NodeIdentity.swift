@@ -41,15 +41,16 @@ struct NodeIdentity: Hashable {
             return try FormatVersionMarker(level: level, version: try value("version")).known(
                 in: directory)
         }
-        var levels = DiskFormatVersions()
+        var formatVersions = DiskFormatVersions()
         switch Int(try value("format")) ?? 0 {
         case 1: break
         case 2:
-            levels.mark = try mark()
+            formatVersions.mark = try mark()
             guard
-                let inForce = UInt8(try value("in-force")).flatMap({ FormatVersion(rawValue: $0) })
+                let finalized = UInt8(try value("in-force")).flatMap({ FormatVersion(rawValue: $0) }
+                )
             else { throw damaged }
-            levels.inForce = inForce
+            formatVersions.finalized = finalized
         case let later where later > 2:
             // Its format version names the version to install, if it has one still.
             do throws(DatabaseError) {
@@ -66,23 +67,25 @@ struct NodeIdentity: Hashable {
         else { throw damaged }
         let identity = NodeIdentity(
             node: NodeID(node), cluster: cluster, disk: disk, diskCount: count)
-        return (identity, levels)
+        return (identity, formatVersions)
     }
 
     /// Into data directories of the node, by their places. Durable when it returns.
     func write(
-        to directories: [(disk: Int, path: String)], _ levels: DiskFormatVersions
+        to directories: [(disk: Int, path: String)], _ formatVersions: DiskFormatVersions
     ) throws(DatabaseError) {
         for (disk, path) in directories {
             var own = self
             own.disk = disk
-            try own.write(directory: path, levels)
+            try own.write(directory: path, formatVersions)
         }
     }
 
     /// Format 1 without a mark. Programs that know no other refuse format 2 before they open anything else.
-    private func write(directory: String, _ levels: DiskFormatVersions) throws(DatabaseError) {
-        let mark = levels.mark ?? levels.inForce
+    private func write(directory: String, _ formatVersions: DiskFormatVersions)
+        throws(DatabaseError)
+    {
+        let mark = formatVersions.mark ?? formatVersions.finalized
         var text = """
             format \(mark == .first ? 1 : 2)
             node \(node)
@@ -95,7 +98,7 @@ struct NodeIdentity: Hashable {
             text += """
                 level \(mark.rawValue)
                 version \(BuildInfo.version)
-                in-force \(levels.inForce.rawValue)
+                in-force \(formatVersions.finalized.rawValue)
 
                 """
         }
@@ -130,7 +133,7 @@ struct NodeIdentity: Hashable {
                     "the data directories are from different nodes: \(directory) belongs to"
                         + " node \(other.node), \(first.directory) to \(one.node)")
             }
-            first.found.levels.inForce = min(first.found.levels.inForce, own.levels.inForce)
+            first.found.levels.finalized = min(first.found.levels.finalized, own.levels.finalized)
             if first.found.levels.mark != own.levels.mark { first.found.levels.mark = nil }
             common = first
         }

@@ -16,21 +16,22 @@ extension NodeServer: ControllerLinkDelegate {
 
     func didAnswer(refusal: String?) { controllers.didAnswer(refusal: refusal) }
 
-    func receive(_ standing: ControllerStanding) {
-        guard let levels = standing.levels else { return }
-        context.cluster.levels.hear(levels.inForce, closing: levels.closing, term: levels.term)
+    func receive(_ role: ControllerRole) {
+        guard let formatVersions = role.formatVersions else { return }
+        context.cluster.formatVersions.hear(
+            formatVersions.finalized, closing: formatVersions.closing, term: formatVersions.term)
         markDisks()
-        controllers.copyLimit.receive(standing.copyRate, term: levels.term)
+        controllers.copyLimit.receive(role.copyRate, term: formatVersions.term)
         applyCopyLimit()
     }
 
     /// Takes over the identity that a controller gave; durable before it is used.
     private func admitted(_ admission: NodeAdmission) throws(DatabaseError) {
         guard let identity = try context.cluster.identity(after: admission) else { return }
-        let levels = context.cluster.levels.wanted
-        try identity.write(to: disks.map { ($0.index, $0.path) }, levels)
+        let formatVersions = context.cluster.formatVersions.wanted
+        try identity.write(to: disks.map { ($0.index, $0.path) }, formatVersions)
         context.cluster.written(identity)
-        context.cluster.levels.written(levels)
+        context.cluster.formatVersions.written(formatVersions)
         // The format version may have been in force before this node came.
         backup.open()
         publishStatus()

@@ -12,7 +12,8 @@ extension NodeServer {
 
     /// A peer may finalize the version before this node hears of it, but not before this node's disks are marked.
     var allowsHandovers: Bool {
-        max(level, context.cluster.levels.onDisk.mark ?? level) >= .handovers
+        max(formatVersion, context.cluster.formatVersions.onDisk.mark ?? formatVersion)
+            >= .handovers
     }
 
     /// Writes to every disk that has not failed what was heard, for it counts from then on. What fails is
@@ -20,7 +21,7 @@ extension NodeServer {
     func markDisks() {
         let healthy = disks.filter { $0.failure == nil }
         guard let marks, context.cluster.node != .none, let first = healthy.first,
-            let wanted = context.cluster.levels.write()
+            let wanted = context.cluster.formatVersions.write()
         else { return }
         let identity = context.cluster.identity
         let directories = healthy.map { (disk: $0.index, path: $0.path) }
@@ -34,18 +35,19 @@ extension NodeServer {
     }
 
     func didMark(_ result: Result<DiskFormatVersions, DatabaseError>) {
-        let before = level
+        let before = formatVersion
         switch result {
         case .failure(let error):
-            context.cluster.levels.written(nil)
+            context.cluster.formatVersions.written(nil)
             log.warning(
                 "cannot record the format version on disk", [LogField("reason", error.message)])
         case .success(let written):
-            context.cluster.levels.written(written)
-            if level > before {
-                log.notice("cluster format version raised", [LogField("level", level.rawValue)])
+            context.cluster.formatVersions.written(written)
+            if formatVersion > before {
+                log.notice(
+                    "cluster format version raised", [LogField("level", formatVersion.rawValue)])
                 // An old router would go on serving from its last map, and enforce no quotas.
-                for session in sessions.all { session.connection.closeIfOlder(than: level) }
+                for session in sessions.all { session.connection.closeIfOlder(than: formatVersion) }
                 backup.open()
             }
             markDisks()

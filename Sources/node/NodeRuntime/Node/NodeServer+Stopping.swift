@@ -14,7 +14,7 @@ extension NodeServer {
     /// Leaderships are handed over for so long before their requests are refused.
     private static let handOverTime = Nanoseconds.seconds(2)
     /// What is logged is waited for until then: longer than routers wait for an answer is of no use.
-    private static let answerTime = Nanoseconds.seconds(6)
+    private static let responseTime = Nanoseconds.seconds(6)
     /// In which routers read what was said last.
     private static let farewellTime = Nanoseconds.milliseconds(500)
 
@@ -37,7 +37,7 @@ extension NodeServer {
             publishStatus()
             context.refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
             let isAnswered = !replicas.elements.contains(where: \.hasLoggedRequests)
-            guard context.refusesRequests && isAnswered || now - began >= Self.answerTime else {
+            guard context.refusesRequests && isAnswered || now - began >= Self.responseTime else {
                 return
             }
             timer?.cancel()

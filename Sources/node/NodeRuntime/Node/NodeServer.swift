@@ -85,7 +85,7 @@ final class NodeServer: LoopService {
     var log: ComponentLog { context.log }
     var metrics: NodeMetrics { context.metrics }
     var now: Instant { context.now }
-    var level: FormatVersion { context.level }
+    var formatVersion: FormatVersion { context.formatVersion }
 
     /// Opens disks and recovers replicas; blocking. `progress` gets sentences for the status line.
     init(
@@ -255,20 +255,20 @@ final class NodeServer: LoopService {
         intake.readDeferredFrames()
         // Proposing and applying may dirty replicas again (a group of one commits on its own).
         var rounds = 0
-        while !dirty.isEmpty || shardReads.hasOwnAnswers, rounds < 16 {
-            shardReads.deliverOwnAnswers()
+        while !dirty.isEmpty || shardReads.hasOwnResponses, rounds < 16 {
+            shardReads.deliverOwnResponses()
             var batch: [GroupReplica] = []
             swap(&batch, &dirty)
-            for (place, replica) in batch.enumerated() {
+            for (index, replica) in batch.enumerated() {
                 replica.isDirty = false
                 replica.propose()
-                replica.applyCommitted(before: batch[(place + 1)...])
+                replica.applyCommitted(before: batch[(index + 1)...])
                 replica.continueTransactions()
             }
             rounds += 1
         }
         // Without a timer, the next turn could wait for the poll's timeout.
-        if shardReads.hasOwnAnswers { loop.schedule(after: .zero) {} }
+        if shardReads.hasOwnResponses { loop.schedule(after: .zero) {} }
         for disk in disks { disk.submit() }
         if controllers.flush() {
             maintenance.sizes.forgetChanges()
@@ -276,7 +276,7 @@ final class NodeServer: LoopService {
         }
         context.shares = TurnShares()
         intake.laneScheduler.endTurn()
-        measureAnswers()
+        measureResponses()
         sessions.flush()
         context.peers.flush()
     }
@@ -310,7 +310,7 @@ final class NodeServer: LoopService {
         }
         for replica in replicas.elements {
             replica.settledWrites.age(at: now)
-            replica.answerOverdue()
+            replica.respondOverdue()
             if replica.disk.isSpent, replica.holdsDroppedTable {
                 replica.disk.releaseReserves()
             }

@@ -155,7 +155,7 @@ struct FormerRecords {
 
     /// Gives up on requests without a response, and returns when the latest of them was sent.
     mutating func expireSilent(at now: Instant) -> Instant? {
-        let expired = fetches.filter { now - $0.value.asked >= ShardCopies.answerWait }
+        let expired = fetches.filter { now - $0.value.asked >= ShardCopies.responseWait }
         for token in expired.keys { fail(token) }
         return expired.values.map(\.asked).max()
     }

@@ -73,7 +73,7 @@ final class ProgramQueue {
         _ operation: ClientOperation, _ waiter: Waiter,
         within transaction: EnclosingTransaction? = nil
     ) throws(DatabaseError) {
-        guard node.level >= .programs else {
+        guard node.formatVersion >= .programs else {
             throw DatabaseError(
                 .unavailable,
                 "this command requires cluster format version 6: see kvctl upgrade status")
@@ -109,14 +109,14 @@ final class ProgramQueue {
     }
 
     /// False if the response is not for a program.
-    func receive(_ answer: ShardRecords) -> Bool {
-        guard let asked = former.asked(answer.token) else { return false }
-        guard replica.isSound(answer, asked: asked) else {
+    func receive(_ response: ShardRecords) -> Bool {
+        guard let asked = former.asked(response.token) else { return false }
+        guard replica.isSound(response, asked: asked) else {
             // Usually the replica has yet to apply the fence. The next poll asks again.
-            former.fail(answer.token)
+            former.fail(response.token)
             return true
         }
-        former.finish(with: answer)
+        former.finish(with: response)
         sendFetches()
         replica.markDirty()
         return true
@@ -130,7 +130,7 @@ final class ProgramQueue {
         (unapplied, former, reservations) = (UnappliedEffects(), FormerRecords(), KeyReservations())
         unknownThrough = LogPosition(
             index: replica.core.lastPosition.index, term: replica.core.term)
-        for waiter in waiters { replica.answerNotLeader(waiter) }
+        for waiter in waiters { replica.respondNotLeader(waiter) }
     }
 
     // MARK: Evaluating
@@ -190,7 +190,7 @@ final class ProgramQueue {
                 }
             }
             guard replica.core.canPropose else {
-                replica.answerNotLeader(job.waiter)
+                replica.respondNotLeader(job.waiter)
                 return true
             }
             guard isStateKnown, !isLogFull else { return false }
@@ -295,7 +295,7 @@ final class ProgramQueue {
 
     private func respond(to waiter: Waiter, with result: ProgramResult) {
         result.encode().withUnsafeBytes {
-            node.responder.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+            node.responder.reply(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }
 
@@ -337,7 +337,7 @@ final class ProgramQueue {
         reservations.didLogTransaction(using: view.keyHashes, in: entry)
         for effect in output.effects { announce(effect, in: owned) }
         if output.effects.contains(where: { $0.value?.kind == .page }) {
-            unapplied.notePages(of: owned.shard.table, in: entry)
+            unapplied.recordPages(of: owned.shard.table, in: entry)
         }
         count(output, of: job, in: owned)
         return true

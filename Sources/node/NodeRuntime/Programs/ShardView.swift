@@ -55,8 +55,8 @@ final class ShardView: ProgramHost {
     var loggedTime: Timestamp { basis == .applied ? Timestamp(replica.store.state.floor) : now }
     var partitioning: Partitioning { owned.partitioning }
     var allowsPages: Bool { owned.hasWholeSlots }
-    var allowsLargeFields: Bool { replica.node.level >= .largeFields }
-    var lackOfRoom: DatabaseError? { replica.disk.lackOfRoom }
+    var allowsLargeFields: Bool { replica.node.formatVersion >= .largeFields }
+    var lackOfSpace: DatabaseError? { replica.disk.lackOfSpace }
     /// The loop has waited long enough for the disk. The next attempt finds what this one has read in the caches.
     private(set) var isDelayed = false
     var isObstructed: Bool { hasPendingWrite || !misses.keys.isEmpty || isDelayed }

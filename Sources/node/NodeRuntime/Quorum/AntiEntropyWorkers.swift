@@ -35,7 +35,7 @@ final class AntiEntropyWorkers {
     private static let tickInterval = Nanoseconds.milliseconds(100)
     private static let reviewInterval = Nanoseconds.seconds(1)
     /// A request is forgotten after this long without a response.
-    private static let answerTime = Nanoseconds.seconds(60)
+    private static let responseTime = Nanoseconds.seconds(60)
 
     /// Delivers a request to a replica on this node or on the given one.
     var send: (QuorumRequest, NodeID?) -> Void = { _, _ in }
@@ -80,13 +80,13 @@ final class AntiEntropyWorkers {
         }
     }
 
-    func receive(_ answer: QuorumAnswer) {
-        guard let asked = sent.removeValue(forKey: answer.number) else { return }
-        kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(answer.strain))
-        var answer = answer
-        answer.number = asked.number
+    func receive(_ response: QuorumReply) {
+        guard let asked = sent.removeValue(forKey: response.number) else { return }
+        kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(response.strain))
+        var response = response
+        response.number = asked.number
         step(asked.shard) { worker, effects in
-            worker.receive(answer, now: context.now, into: &effects)
+            worker.receive(response, now: context.now, into: &effects)
         }
     }
 
@@ -98,7 +98,7 @@ final class AntiEntropyWorkers {
     func didHear(of held: HeldRange, from peer: NodeID) {
         if isAssigned(held.shard.id),
             let rival = held.placement.owners.first(where: { node(of: $0, held) == peer }),
-            !held.placement.worker(held.core.id, yieldsTo: rival, at: context.level)
+            !held.placement.worker(held.core.id, yieldsTo: rival, at: context.formatVersion)
         {
             return
         }
@@ -118,7 +118,7 @@ final class AntiEntropyWorkers {
             return false
         }
         return context.now - heard
-            > held.placement.takeOverDelay(of: held.core.id, at: context.level)
+            > held.placement.takeOverDelay(of: held.core.id, at: context.formatVersion)
     }
 
     private func review() {
@@ -127,12 +127,12 @@ final class AntiEntropyWorkers {
         for replica in replicas.owners where !replica.isFailed && replica.core.canPropose {
             guard let ranges = replica.store.ranges else { continue }
             for held in ranges.ranges.elements where held.isMember {
-                if held.isSubstitute {
+                if held.isHintReplica {
                     hintBytes += sizes.reports[held.shard.id]?.bytes ?? 0
                 }
                 let isMine =
                     isFirst(held)
-                    || !held.isSubstitute && isNeglected(held)
+                    || !held.isHintReplica && isNeglected(held)
                 if isMine {
                     reviewed.insert(held.shard.id)
                     assign(held, replica, ranges)
@@ -150,7 +150,7 @@ final class AntiEntropyWorkers {
         }
         lost = []
         let old = context.now
-        sent = sent.filter { old - $0.value.at < Self.answerTime }
+        sent = sent.filter { old - $0.value.at < Self.responseTime }
     }
 
     private func forget(_ shard: ShardID) {
@@ -166,7 +166,7 @@ final class AntiEntropyWorkers {
         if let known = kept[shard], known.replica != replica.id { forget(shard) }
         if kept[shard] == nil {
             let worker = AntiEntropyWorker(
-                of: held.shard.range, shard, terms: held.terms, placement: held.placement,
+                of: held.shard.range, shard, policy: held.policy, placement: held.placement,
                 tuning: AntiEntropyWorker.Tuning(), now: context.now)
             kept.set(
                 Assignment(replica: replica.id, worker: worker, scheduler: replica.disk.scheduler),
@@ -179,8 +179,8 @@ final class AntiEntropyWorkers {
         }
         kept.update(shard) { entry in
             entry.worker.place(held.placement)
-            entry.worker.resumesCopies = context.level >= .bulkTransfers
-            entry.isPaused = held.placement.newcomer.map(replica.snapshots.isHeld) ?? false
+            entry.worker.resumesCopies = context.formatVersion >= .bulkTransfers
+            entry.isPaused = held.placement.joiningOwner.map(replica.snapshots.isHeld) ?? false
             entry.worker.miss(away, now: context.now)
             entry.worker.pageBytes = IOGrant(rate: entry.scheduler.rate(of: .move)).chunkBytes
             entry.newestDelete = ranges.newestDelete(in: shard)
@@ -244,7 +244,7 @@ final class AntiEntropyWorkers {
         let shard = held.shard.id
         let report = RangeReport(
             shard: shard, epoch: held.core.epoch, isFilled: worker?.isFilled ?? false,
-            kept: held.isSubstitute ? UInt32(clamping: ranges.recordCount(of: shard)) : 0,
+            kept: held.isHintReplica ? UInt32(clamping: ranges.recordCount(of: shard)) : 0,
             oldestDelete: ranges.oldestDelete(in: shard)?.time ?? 0, silent: worker?.silent ?? [])
         guard reports[shard]?.report != report || reports[shard]?.replica != held.core.id else {
             return
@@ -267,7 +267,7 @@ final class AntiEntropyWorkers {
 
     /// No owner that stands before this node's is up, as far as it knows.
     private func isFirst(_ held: HeldRange) -> Bool {
-        held.placement.runsAntiEntropy(held.core.id, at: context.level) {
+        held.placement.runsAntiEntropy(held.core.id, at: context.formatVersion) {
             node(of: $0, held).map(context.peers.isOpen) ?? false
         }
     }
@@ -278,7 +278,8 @@ final class AntiEntropyWorkers {
             group.placements.first { $0.replica == replica }?.node
         }
         return context.cluster.map.groups[held.shard.group].flatMap(place)
-            ?? context.cluster.map.groups.elements.lazy.filter { !$0.isLed }.compactMap(place).first
+            ?? context.cluster.map.groups.elements.lazy.filter { !$0.isRaftGroup }.compactMap(place)
+            .first
     }
 
 }

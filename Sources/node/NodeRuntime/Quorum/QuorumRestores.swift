@@ -34,7 +34,7 @@ final class QuorumRestores {
     /// With this a page has no more records than one that a new owner gets.
     private static let pageBytesMax: UInt32 = 96 << 10
     /// A request is forgotten after this long without a response.
-    private static let answerTime = Nanoseconds.seconds(60)
+    private static let responseTime = Nanoseconds.seconds(60)
     /// Owners are named that keep a shard waiting for so long.
     private static let silenceMax = Nanoseconds.seconds(5)
 
@@ -74,7 +74,7 @@ final class QuorumRestores {
     /// Called every second.
     func tick() {
         let now = context.now
-        sent = sent.filter { now - $0.value.at < Self.answerTime }
+        sent = sent.filter { now - $0.value.at < Self.responseTime }
         for work in works.elements {
             // One that is paused keeps its place.
             if holding(work) == nil || work.refill.cursor == nil && now >= work.until {
@@ -91,7 +91,7 @@ final class QuorumRestores {
             for record in chunk.records {
                 let read = record.withStored { stored in
                     Result { () throws(DatabaseError) in
-                        try QuorumRecord(stored, held.terms.conflicts)
+                        try QuorumRecord(stored, held.policy.conflicts)
                     }
                 }
                 entries.append(RecordPage.Entry(key: record.routedKey, record: try read.get()))
@@ -108,13 +108,14 @@ final class QuorumRestores {
     }
 
     /// False: it is for a worker.
-    func receive(_ answer: QuorumAnswer) -> Bool {
-        guard answer.number > Self.firstNumber else { return false }
-        guard let asked = sent.removeValue(forKey: answer.number) else { return true }
+    func receive(_ response: QuorumReply) -> Bool {
+        guard response.number > Self.firstNumber else { return false }
+        guard let asked = sent.removeValue(forKey: response.number) else { return true }
         if let work = works[asked.shard] {
-            replicas[owner: work.replica]?.disk.scheduler.observe(peerStrain: UInt32(answer.strain))
+            replicas[owner: work.replica]?.disk.scheduler.observe(
+                peerStrain: UInt32(response.strain))
         }
-        switch answer.content {
+        switch response.content {
         case .key(.stored): break
         // This node's replica may have missed pages, and with them the progress.
         case .refilled(let progress):
@@ -146,7 +147,7 @@ final class QuorumRestores {
         guard var work = works[shard], now < work.until, let (replica, held) = holding(work)
         else { return }
         let before = work.refill.cursor
-        work.refill.advance(in: held.placement, held.terms, awaited: work.awaited)
+        work.refill.advance(in: held.placement, held.policy, awaited: work.awaited)
         if work.refill.cursor != before { work.movedAt = now }
         let due = work.refill.due(in: held.placement, now: now)
         works.set(work, for: shard)
@@ -170,9 +171,10 @@ final class QuorumRestores {
         _ entries: [RecordPage.Entry], after progress: RefillProgress, to owners: [ReplicaID],
         _ held: HeldRange
     ) {
-        let places = context.cluster.map.groups[held.shard.group]?.placements ?? []
+        let placements = context.cluster.map.groups[held.shard.group]?.placements ?? []
         let content: QuorumRequest.Content =
-            context.level >= .bulkTransfers ? .refill(entries, after: progress) : .copies(entries)
+            context.formatVersion >= .bulkTransfers
+            ? .refill(entries, after: progress) : .copies(entries)
         for owner in owners {
             lastNumber += 1
             sent[lastNumber] = Sent(
@@ -182,7 +184,7 @@ final class QuorumRestores {
                 QuorumRequest(
                     number: lastNumber, replica: owner, shard: held.shard.id,
                     epoch: held.placement.epoch, content: content),
-                places.first { $0.replica == owner }?.node)
+                placements.first { $0.replica == owner }?.node)
         }
     }
 

@@ -40,7 +40,7 @@ final class QuorumService {
     /// The comparisons that are being computed off the loop.
     private var counts: Set<Count> = []
     /// Responses to this node's own requests, which are delivered in the next turn.
-    private var ownAnswers: [QuorumAnswer] = []
+    private var ownResponses: [QuorumReply] = []
 
     init(
         _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
@@ -61,21 +61,23 @@ final class QuorumService {
     func receive(_ request: QuorumRequest, for requester: RangeRequester) {
         guard let replica = replicas[owner: request.replica], !replica.isFailed,
             replica.core.canPropose, !context.refusesRequests, !isBusy(requester)
-        else { return answer(requester, request.number, .none, .key(.notTaken)) }
+        else { return respond(requester, request.number, .none, .key(.notTaken)) }
         let held = replica.store.ranges?[request.shard]
         if case .node(let peer) = requester, let held {
             antiEntropy.didHear(of: held, from: peer)
         }
         let epoch = held?.core.epoch ?? Epoch.none
         guard epoch == request.epoch else {
-            return answer(requester, request.number, epoch, .key(.notTaken))
+            return respond(requester, request.number, epoch, .key(.notTaken))
         }
-        if case .router = requester, held?.isSubstitute == false { countLoad(request, in: replica) }
+        if case .router = requester, held?.isHintReplica == false {
+            countLoad(request, in: replica)
+        }
         do throws(DatabaseError) {
             guard request.content.mayChange else {
                 context.metrics.rangeReads.increment()
-                if let content = try replica.store.answer(request) {
-                    answer(requester, request.number, epoch, content)
+                if let content = try replica.store.response(request) {
+                    respond(requester, request.number, epoch, content)
                 } else {
                     count(request, in: replica, for: requester)
                 }
@@ -83,8 +85,8 @@ final class QuorumService {
             }
             context.metrics.rangeWrites.increment()
             if request.content.carriesPage { context.times.recordDisturbance(at: context.now) }
-            if let refusal = lackOfRoom(for: request, in: replica) {
-                return answer(requester, request.number, epoch, .key(refusal))
+            if let refusal = lackOfSpace(for: request, in: replica) {
+                return respond(requester, request.number, epoch, .key(refusal))
             }
             let step = RangeStep(
                 shard: request.shard, epoch: request.epoch, .request(request.content))
@@ -94,23 +96,23 @@ final class QuorumService {
                 step, in: replica, Waiter(slot: Waiter.rangeSlot, generation: 0, token: lastToken))
         } catch {
             if error.fault != nil { replica.disk.report(error) }
-            answer(requester, request.number, epoch, .key(.notTaken))
+            respond(requester, request.number, epoch, .key(.notTaken))
         }
     }
 
     /// What another owner has already may take more of a disk than a new write, as followers do: else it could not be read.
-    private func lackOfRoom(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
-        guard request.content.needsRoom else { return nil }
-        if replica.store.ranges?[request.shard]?.isSubstitute == true {
+    private func lackOfSpace(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
+        guard request.content.needsSpace else { return nil }
+        if replica.store.ranges?[request.shard]?.isHintReplica == true {
             let isFull =
-                replica.disk.lackOfRoom != nil
+                replica.disk.lackOfSpace != nil
                 || antiEntropy.hintBytes >= context.settings.hintsBytes
             return isFull ? .notTaken : nil
         }
         if case .key(_, .store(_, isNew: false)) = request.content, !replica.disk.isSpent {
             return nil
         }
-        return replica.disk.lackOfRoom.map { .refused($0) }
+        return replica.disk.lackOfSpace.map { .refused($0) }
     }
 
     /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
@@ -167,7 +169,7 @@ final class QuorumService {
         guard counts.insert(question).inserted else { return }
         count(compared, of: held, in: replica) { [unowned self] parts in
             counts.remove(question)
-            if let parts { answer(requester, request.number, request.epoch, .parts(parts)) }
+            if let parts { respond(requester, request.number, request.epoch, .parts(parts)) }
         }
     }
 
@@ -177,7 +179,7 @@ final class QuorumService {
         then finish: @escaping ([KeyPart]?) -> Void
     ) {
         let stored = StorageLayout.range(replica.store.id, held.shard.table, compared.range)
-        let conflicts = held.terms.conflicts
+        let conflicts = held.policy.conflicts
         do throws(DatabaseError) {
             let view = try replica.store.engine.snapshot()
             context.jobs.fetch(on: replica.disk.scanner) {
@@ -218,7 +220,7 @@ final class QuorumService {
     /// `NodeCommand.Action.hold`.
     func hold(
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
-        _ terms: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
+        _ policy: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
     ) {
         guard let replica = replicas[owner: id], !replica.isFailed else {
             return controllers.finish(
@@ -233,7 +235,7 @@ final class QuorumService {
         do throws(DatabaseError) {
             let step = RangeStep(
                 shard: shard.id, epoch: placement.epoch,
-                .hold(shard, partitioning, placement, terms, isFirst: isFirst))
+                .hold(shard, partitioning, placement, policy, isFirst: isFirst))
             try propose(step, in: replica, waiter)
         } catch {
             controllers.finish(waiter, error: error)
@@ -242,41 +244,41 @@ final class QuorumService {
 
     // MARK: Answers
 
-    /// `payload`: a `QuorumAnswer` whose number is not filled in.
-    func answerRange(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
+    /// `payload`: a `QuorumReply` whose number is not filled in.
+    func respondRange(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
         guard let (requester, number) = removeWaiting(waiter) else { return }
         var reader = ByteReader(payload)
-        guard let made = try? QuorumAnswer(from: &reader) else { return }
-        answer(requester, number, made.epoch, made.content)
+        guard let made = try? QuorumReply(from: &reader) else { return }
+        respond(requester, number, made.epoch, made.content)
     }
 
     /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
-    func answerRange(_ waiter: Waiter, error: DatabaseError) {
+    func respondRange(_ waiter: Waiter, error: DatabaseError) {
         guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
         }
-        answer(requester, number, .none, .key(.notTaken))
+        respond(requester, number, .none, .key(.notTaken))
     }
 
-    private func answer(
+    private func respond(
         _ requester: RangeRequester, _ number: UInt64, _ epoch: Epoch,
-        _ content: QuorumAnswer.Content
+        _ content: QuorumReply.Content
     ) {
-        let answer = QuorumAnswer(
+        let response = QuorumReply(
             number: number, epoch: epoch, strain: UInt8(clamping: context.times.strain),
             content: content)
         switch requester {
         case .router(let waiter):
             context.times.recordRange(cameAt: waiter.received)
-            sessions.session(of: waiter)?.respond(as: .quorumAnswers) { answer.encode(into: &$0) }
+            sessions.session(of: waiter)?.respond(as: .quorumAnswers) { response.encode(into: &$0) }
         case .node(let node):
-            context.peers.send(.quorumAnswers, to: node) { answer.encode(into: &$0) }
+            context.peers.send(.quorumAnswers, to: node) { response.encode(into: &$0) }
         case .local:
             // Who asks is still at it.
-            if ownAnswers.isEmpty {
-                context.loop.schedule(after: .zero) { [unowned self] in takeOwnAnswers() }
+            if ownResponses.isEmpty {
+                context.loop.schedule(after: .zero) { [unowned self] in takeOwnResponses() }
             }
-            ownAnswers.append(answer)
+            ownResponses.append(response)
         }
     }
 
@@ -284,15 +286,15 @@ final class QuorumService {
         waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
     }
 
-    private func takeOwnAnswers() {
-        let answers = ownAnswers
-        ownAnswers = []
-        for answer in answers { receive(answer) }
+    private func takeOwnResponses() {
+        let responses = ownResponses
+        ownResponses = []
+        for response in responses { receive(response) }
     }
 
     /// To what this node has asked.
-    func receive(_ answer: QuorumAnswer) {
-        if !restores.receive(answer) { antiEntropy.receive(answer) }
+    func receive(_ response: QuorumReply) {
+        if !restores.receive(response) { antiEntropy.receive(response) }
     }
 
     /// Asks one of the replicas, here or elsewhere, for a worker.
@@ -302,7 +304,7 @@ final class QuorumService {
         } else if let node, context.peers.isOpen(node) {
             context.peers.send(.quorumRequests, to: node) { request.encode(into: &$0) }
         } else {
-            answer(.local, request.number, .none, .key(.notTaken))
+            respond(.local, request.number, .none, .key(.notTaken))
         }
     }
 
@@ -350,7 +352,7 @@ extension QuorumRequest.Content {
     }
 
     /// Deletes are always taken.
-    fileprivate var needsRoom: Bool {
+    fileprivate var needsSpace: Bool {
         switch self {
         case .key(_, .store(let record, _)): !record.values.isEmpty
         case .key(_, .put(let value, _)): value != nil

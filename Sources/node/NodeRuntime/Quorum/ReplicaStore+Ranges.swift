@@ -23,28 +23,28 @@ extension ReplicaStore {
         try ranges.beginChange()
         changes.stepSequencer = sequencer
         switch step.action {
-        case .hold(let shard, let partitioning, let placement, let terms, let isFirst):
+        case .hold(let shard, let partitioning, let placement, let policy, let isFirst):
             do throws(DatabaseError) {
                 try hold(
-                    OwnedShard(shard: shard, partitioning: partitioning), placement, terms,
+                    OwnedShard(shard: shard, partitioning: partitioning), placement, policy,
                     isFirst: isFirst, sequencer)
                 end(waiter, nil, .zero)
             } catch {
                 end(waiter, error, .zero)
             }
         case .request(let content):
-            let answer = try carryOut(content, step, ranges, sequencer)
+            let response = try carryOut(content, step, ranges, sequencer)
             guard waiter != nil else { return }
             var writer = ByteWriter()
-            QuorumAnswer(
-                number: 0, epoch: ranges[step.shard]?.core.epoch ?? Epoch.none, content: answer
+            QuorumReply(
+                number: 0, epoch: ranges[step.shard]?.core.epoch ?? Epoch.none, content: response
             ).encode(into: &writer)
-            end(waiter, nil, .zero, answer: writer.bytes)
+            end(waiter, nil, .zero, response: writer.bytes)
         }
     }
 
     private func hold(
-        _ owned: OwnedShard, _ placement: QuorumPlacement, _ terms: QuorumPolicy, isFirst: Bool,
+        _ owned: OwnedShard, _ placement: QuorumPlacement, _ policy: QuorumPolicy, isFirst: Bool,
         _ sequencer: Sequencer
     ) throws(DatabaseError) {
         guard let ranges else { return }
@@ -58,7 +58,7 @@ extension ReplicaStore {
             core.adopt(placement.epoch)
         }
         let held = HeldRange(
-            shard: owned.shard, placement: placement, terms: terms, core: core)
+            shard: owned.shard, placement: placement, policy: policy, core: core)
         if held.isMember, known?.isMember != true {
             _ = try changes.contents.state.apply(.createShard(owned), sequencer: sequencer)
             changes.changedState = true
@@ -85,7 +85,7 @@ extension ReplicaStore {
     private func carryOut(
         _ content: QuorumRequest.Content, _ step: RangeStep, _ ranges: RangeStore,
         _ sequencer: Sequencer
-    ) throws(DatabaseError) -> QuorumAnswer.Content {
+    ) throws(DatabaseError) -> QuorumReply.Content {
         guard var held = ranges[step.shard], held.isMember else { return .key(.notTaken) }
         switch content {
         case .key(let key, let request):
@@ -96,7 +96,7 @@ extension ReplicaStore {
                 let reply = try carryOut(copy, of: entry.key, held, step, ranges, sequencer)
                 guard reply == .stored else { return .key(reply) }
             }
-            let response: QuorumAnswer.Content
+            let response: QuorumReply.Content
             switch content {
             case .fill(_, let start, let end):
                 response = held.core.didCopy(
@@ -131,8 +131,8 @@ extension ReplicaStore {
     ) throws(DatabaseError) -> KeyReply {
         guard held.shard.range.contains(key) else { return .notTaken }
         let stored = StorageLayout.key(id, held.shard.table, key)
-        let before = try record(stored, held.terms.conflicts)
-        let (reply, after) = held.core.answer(
+        let before = try record(stored, held.policy.conflicts)
+        let (reply, after) = held.core.response(
             request, epoch: step.epoch, held: before, wallClock: sequencer.time)
         if after != before {
             put(after, at: stored)
@@ -178,7 +178,7 @@ extension ReplicaStore {
         try ranges.beginChange()
         for (_, key) in due {
             let stored = StorageLayout.key(id, held.shard.table, key)
-            guard let record = try record(stored, held.terms.conflicts),
+            guard let record = try record(stored, held.policy.conflicts),
                 record.isOver(at: held.core.agreed)
             else { continue }
             put(nil, at: stored)
@@ -200,7 +200,7 @@ extension ReplicaStore {
 
     /// Nil: its sums are to be counted from the records (`KeyParts`). All that is applied is in the log's files: so is what
     /// an answer shows.
-    func answer(_ request: QuorumRequest) throws(DatabaseError) -> QuorumAnswer.Content? {
+    func response(_ request: QuorumRequest) throws(DatabaseError) -> QuorumReply.Content? {
         guard let held = ranges?[request.shard], held.isMember, held.core.epoch == request.epoch
         else { return .key(.notTaken) }
         switch request.content {
@@ -208,7 +208,7 @@ extension ReplicaStore {
             guard held.shard.range.contains(key) else { return .key(.notTaken) }
             let record = try read(key, of: held)
             return .key(
-                held.core.answer(asked, epoch: request.epoch, held: record, wallClock: 0).reply)
+                held.core.response(asked, epoch: request.epoch, held: record, wallClock: 0).reply)
         case .step(let step):
             var core = held.core
             return core.apply(step, epoch: request.epoch, isEmpty: false).map { .floors($0) }
@@ -221,7 +221,7 @@ extension ReplicaStore {
             if let last { range.start = last + [0] }
             let page = try self.page(
                 PageRequest(
-                    range: range, count: QuorumAnswer.keptMax, bytes: Limits.pieceBytesMax,
+                    range: range, count: QuorumReply.keptMax, bytes: Limits.pieceBytesMax,
                     withValues: false), of: held)
             return .kept(
                 page.entries.map { HintedKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
@@ -236,7 +236,7 @@ extension ReplicaStore {
             try engine.get(key) { bytes in
                 Result { () throws(DatabaseError) -> QuorumRecord? in
                     guard let bytes else { return nil }
-                    return try Self.record(bytes, held.terms.conflicts)
+                    return try Self.record(bytes, held.policy.conflicts)
                 }
             }.get()
         }
@@ -265,7 +265,7 @@ extension ReplicaStore {
         if let end = held.shard.range.end, range.end.map({ compareBytes(end, $0) < 0 }) ?? true {
             range.end = end
         }
-        let countMax = max(1, min(request.count, QuorumAnswer.keptMax))
+        let countMax = max(1, min(request.count, QuorumReply.keptMax))
         let bytesMax = min(request.bytes, Limits.pieceBytesMax)
         var bytes = 0
         // Values are read also where they are not asked for.
@@ -280,7 +280,7 @@ extension ReplicaStore {
                 return false
             }
             do throws(DatabaseError) {
-                var record = try Self.record(value, held.terms.conflicts)
+                var record = try Self.record(value, held.policy.conflicts)
                 if !request.withValues { record.empty() }
                 let routedKey = Bytes(key[StorageLayout.keyPrefixByteCount...])
                 page.entries.append(RecordPage.Entry(key: routedKey, record: record))

@@ -17,7 +17,7 @@ final class EngineChanges {
         var found: Bool
         var sequencer: Sequencer
         /// The response of an update or a transaction.
-        var answer: Bytes
+        var response: Bytes
         /// When the entry with it was proposed.
         var proposed: Instant
         /// The number of a write that a former leader had logged, whose router may ask here.
@@ -36,7 +36,7 @@ final class EngineChanges {
     /// A record that was written or deleted for a client.
     struct RecordedChange {
         /// In `batch`.
-        var place: Int
+        var index: Int
         var sequencer: Sequencer
     }
 
@@ -147,9 +147,9 @@ final class EngineChanges {
         recordsChanges = notesBefore
     }
 
-    private func recordChange(_ sequencer: Sequencer, at place: Int) {
+    private func recordChange(_ sequencer: Sequencer, at index: Int) {
         guard recordsChanges else { return }
-        noted.append(RecordedChange(place: place, sequencer: stepSequencer ?? sequencer))
+        noted.append(RecordedChange(index: index, sequencer: stepSequencer ?? sequencer))
     }
 
     // MARK: Records
@@ -159,7 +159,7 @@ final class EngineChanges {
         _ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer,
         _ value: UnsafeRawBufferPointer, flags: UInt8 = 0
     ) {
-        let place = batch.byteCount
+        let index = batch.byteCount
         var header: (UInt64, UInt32, UInt32, UInt8) = (
             sequencer.time.littleEndian, sequencer.counter.littleEndian,
             sequencer.node.rawValue.littleEndian, flags
@@ -169,15 +169,15 @@ final class EngineChanges {
                 rebasing: bytes[..<StorageLayout.recordHeaderByteCount])
             batch.put(key: key, header: head, value: value)
         }
-        touched.record(key, hash: hash, .put(at: place))
-        recordChange(sequencer, at: place)
+        touched.record(key, hash: hash, .put(at: index))
+        recordChange(sequencer, at: index)
     }
 
     /// The same for a value that may have a deadline.
     func put(
         _ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer, _ value: StoredValue
     ) {
-        let place = batch.byteCount
+        let index = batch.byteCount
         var head = value
         head.content = UnsafeRawBufferPointer(start: nil, count: 0)
         var header = ByteWriter(reserving: StorageLayout.recordHeaderByteCount + 8)
@@ -185,8 +185,8 @@ final class EngineChanges {
         header.write(head.flags)
         head.write(into: &header)
         header.bytes.withUnsafeBytes { batch.put(key: key, header: $0, value: value.content) }
-        touched.record(key, hash: hash, .put(at: place))
-        recordChange(sequencer, at: place)
+        touched.record(key, hash: hash, .put(at: index))
+        recordChange(sequencer, at: index)
     }
 
     func put(
@@ -207,7 +207,7 @@ final class EngineChanges {
     /// Deletes what lies in the range, in the engine and in the batch so far.
     func clear(_ range: KeyRange) {
         batch.delete(range)
-        touched.noteDeletion(of: range)
+        touched.recordDeletion(of: range)
         cleared.append(range)
     }
 
@@ -225,7 +225,7 @@ final class EngineChanges {
         }
         let result: R?
         switch touched.effect(on: key, hash: hash) {
-        case .put(let place): result = batch.withValue(ofPutAt: place) { read($0) }
+        case .put(let index): result = batch.withValue(ofPutAt: index) { read($0) }
         case .deleted: result = body(nil)
         // What the batch clears is still in the engine.
         case nil where cleared.contains(where: { $0.contains(key) }): result = body(nil)

@@ -11,18 +11,18 @@ extension GroupReplica {
 
     /// The own log has become longer. A leader that may not serve reads may have a successor that lacks it. Reads that
     /// wait for a majority may stand before these writes: as in `takeAlone`, they are to be answered first.
-    func answerAlone() {
+    func respondAlone() {
         let now = context.now
         guard !isFailed, core.canServeReads(at: now), !node.responder.unconfirmed.hasRead(of: group)
         else {
             return
         }
-        let answers = requests.takeAlone(
+        let responses = requests.takeAlone(
             through: core.stored, committed: core.commit,
             lagMax: node.context.limits.tuning.leaseDuration, at: now
         )
-        for (waiter, sequencer) in answers {
-            node.responder.answer(waiter, flags: .byLeader, sequencer: sequencer)
+        for (waiter, sequencer) in responses {
+            node.responder.reply(waiter, flags: .byLeader, sequencer: sequencer)
         }
     }
 
@@ -31,7 +31,7 @@ extension GroupReplica {
     /// A write would wait in vain, and the client need not find that out at its deadline.
     func checkVoters() throws(DatabaseError) {
         guard let straggler = core.straggler(at: context.now) else { return }
-        answersForAll.noteRefusal()
+        answersForAll.recordRefusal()
         let home = nodeOf(straggler).flatMap { context.cluster.map.nodes[$0]?.name } ?? "a replica"
         throw DatabaseError(
             .overloaded,
@@ -41,34 +41,34 @@ extension GroupReplica {
 
     /// The write is applied. A replica that does not lead any more cannot tell who else has it.
     func keepForAll(_ outcome: EngineChanges.Outcome) {
-        let answer = PendingFullAcks.Answer(
+        let response = PendingFullAcks.Outcome(
             waiter: outcome.waiter, found: outcome.found, sequencer: outcome.sequencer,
-            payload: outcome.answer)
-        guard isLeader else { return send(answer, []) }
-        answersForAll.hold(answer, until: store.state.applied.index, at: context.now)
+            payload: outcome.response)
+        guard isLeader else { return send(response, []) }
+        answersForAll.hold(response, until: store.state.applied.index, at: context.now)
         core.awaitAllVoters(through: store.state.applied.index)
     }
 
-    func answerForAll() {
+    func respondForAll() {
         let stored = isLeader ? core.storedByAll : core.lastStoredByAll
-        for answer in answersForAll.release(through: stored) { send(answer, .byAll) }
+        for response in answersForAll.release(through: stored) { send(response, .byAll) }
         guard !isLeader else { return }
-        for answer in answersForAll.takeAll() { send(answer, []) }
+        for response in answersForAll.takeAll() { send(response, []) }
     }
 
-    func answerOverdue() {
-        for answer in answersForAll.takeOverdue(at: context.now) { send(answer, []) }
+    func respondOverdue() {
+        for response in answersForAll.takeOverdue(at: context.now) { send(response, []) }
         if answersForAll.isBlocked, core.straggler(at: context.now) == nil {
-            answersForAll.noteAllVotersPresent()
+            answersForAll.recordAllVotersPresent()
         }
     }
 
     /// Without `.byAll` the router says that the outcome is not what was asked for.
-    func send(_ answer: PendingFullAcks.Answer, _ flags: ResponseFlags) {
-        answer.payload.withUnsafeBytes {
-            node.responder.answer(
-                answer.waiter, flags: answer.found ? flags.union(.found) : flags,
-                sequencer: answer.sequencer, payload: $0)
+    func send(_ response: PendingFullAcks.Outcome, _ flags: ResponseFlags) {
+        response.payload.withUnsafeBytes {
+            node.responder.reply(
+                response.waiter, flags: response.found ? flags.union(.found) : flags,
+                sequencer: response.sequencer, payload: $0)
         }
     }
 }

@@ -99,7 +99,7 @@ extension GroupReplica {
             try store.commit()
         } catch {
             for outcome in changes.outcomes {
-                node.responder.answer(outcome.waiter, error: Self.outcomeUnknown(error))
+                node.responder.reply(outcome.waiter, error: Self.outcomeUnknown(error))
             }
             if error.fault != nil {
                 disk.report(error)
@@ -127,7 +127,7 @@ extension GroupReplica {
         // Another store may be lent the changes by what follows.
         let commands = changes.commands
         let (changedState, movedCursor) = (changes.changedState, changes.movedCursor)
-        for outcome in changes.outcomes { answer(outcome) }
+        for outcome in changes.outcomes { reply(outcome) }
         for command in commands { didApply(command) }
         if changedState, !store.garbage.isEmpty { node.maintenance.garbage.add(self) }
         step(.applied(store.state.applied.index))
@@ -239,13 +239,13 @@ extension GroupReplica {
                     requests.map { $0.waiters.count == Int(batch.count) } ?? true,
                     "each step of an entry has one waiter")
                 node.costs.didApply(
-                    writes: Int(batch.count), bytes: payload.count, isQuorum: !isLed)
+                    writes: Int(batch.count), bytes: payload.count, isQuorum: !isRaftGroup)
                 // No router waits for what a restart replays.
                 let isAsked =
                     isInherited
                     && batch.base.time + SettledWrites.ageInterval.count > context.versionTime
                 while true {
-                    while let read = reads.first, read.place == done {
+                    while let read = reads.first, read.index == done {
                         reads.removeFirst()
                         try serve(read, batch.base)
                     }
@@ -276,27 +276,27 @@ extension GroupReplica {
             }
         } catch {
             for waiter in requests?.waiters[done...] ?? [] {
-                node.responder.answer(waiter, error: Self.outcomeUnknown(error))
+                node.responder.reply(waiter, error: Self.outcomeUnknown(error))
             }
-            for read in reads { answerNotLeader(read.waiter) }
+            for read in reads { respondNotLeader(read.waiter) }
             throw error
         }
     }
 
-    private func answer(_ outcome: EngineChanges.Outcome) {
+    private func reply(_ outcome: EngineChanges.Outcome) {
         if let number = outcome.inherited, (outcome.error?.code).settlesWrite {
             settledWrites.record(
                 SettledWrites.Outcome(
                     error: outcome.error, found: outcome.found, sequencer: outcome.sequencer,
-                    answer: outcome.answer, previous: outcome.previous), of: number)
+                    response: outcome.response, previous: outcome.previous), of: number)
         }
         if let error = outcome.error {
-            node.responder.answer(outcome.waiter, error: error, sequencer: outcome.sequencer)
+            node.responder.reply(outcome.waiter, error: error, sequencer: outcome.sequencer)
         } else if outcome.waiter.acks == .all {
             keepForAll(outcome)
         } else {
-            outcome.answer.withUnsafeBytes {
-                node.responder.answer(
+            outcome.response.withUnsafeBytes {
+                node.responder.reply(
                     outcome.waiter, flags: outcome.found ? .found : [],
                     sequencer: outcome.sequencer, payload: $0)
             }

@@ -58,7 +58,7 @@ extension GroupReplica {
                 (try merge.run(), [])
             }
         } else {
-            try answer(try merge.run(), of: parts, Bytes(operation.bytes), waiter, timer)
+            try reply(try merge.run(), of: parts, Bytes(operation.bytes), waiter, timer)
         }
         return true
     }
@@ -89,7 +89,7 @@ extension GroupReplica {
         } else {
             let (outcome, scans) = if let small { small } else { try page.run(store.engine) }
             for scan in scans { store.sizes.record(scan) }
-            try answer(outcome, of: all, Bytes(operation.bytes), waiter, timer)
+            try reply(outcome, of: all, Bytes(operation.bytes), waiter, timer)
         }
         return true
     }
@@ -117,7 +117,7 @@ extension GroupReplica {
         case .ending(_, let routedKey): outcome = .ending(parts[0], routedKey: routedKey)
         case .damaged: break
         }
-        try answer(outcome, of: parts, Bytes(operation.bytes), waiter, timer)
+        try reply(outcome, of: parts, Bytes(operation.bytes), waiter, timer)
     }
 
     /// As of when the list came: what ends later would have it come again and again.
@@ -150,18 +150,18 @@ extension GroupReplica {
             var timer = page.timer
             timer.resume()
             disk.widePages -= 1
-            guard !isFailed else { return answerNotLeader(waiter) }
+            guard !isFailed else { return respondNotLeader(waiter) }
             do throws(DatabaseError) {
                 let (outcome, scans) = try page.result.get()
                 for scan in scans { store.sizes.record(scan) }
-                try answer(outcome, of: parts, list, waiter, timer)
+                try reply(outcome, of: parts, list, waiter, timer)
             } catch {
                 refuse(waiter, error)
             }
         }
     }
 
-    private func answer(
+    private func reply(
         _ outcome: ListMerge.Outcome, of parts: [OwnedShard], _ list: @autoclosure () -> Bytes,
         _ waiter: Waiter, _ timer: PageTimer
     ) throws(DatabaseError) {
@@ -178,10 +178,10 @@ extension GroupReplica {
             node.costs.charge(call.cpuTime, to: parts, group: group, for: waiter)
             node.costs.commandCosts.add(call)
             writer.bytes.withUnsafeBytes {
-                node.responder.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
+                node.responder.reply(waiter, flags: .found, sequencer: .zero, payload: $0)
             }
         case .ending(let owned, let routedKey):
-            guard core.canPropose else { return answerNotLeader(waiter) }
+            guard core.canPropose else { return respondNotLeader(waiter) }
             try waitForExpiry(of: routedKey, in: owned, list(), waiter)
         case .damaged: throw stopDamaged()
         }
@@ -209,7 +209,7 @@ extension GroupReplica {
 
     /// Nothing will be.
     func refuseLists() {
-        for (_, waiter) in listsToRepeat { answerNotLeader(waiter) }
+        for (_, waiter) in listsToRepeat { respondNotLeader(waiter) }
         listsToRepeat.removeAll()
     }
 }

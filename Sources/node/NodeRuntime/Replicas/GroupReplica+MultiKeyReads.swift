@@ -20,23 +20,23 @@ extension GroupReplica {
         let looks = try operation.looks()
         let (time, end) = (readTime, context.now + TurnShares.engineShare)
         var subjects: [RequestQueue.Subject] = []
-        var answers = ByteWriter()
-        answers.write(UInt32(looks.count))
+        var responses = ByteWriter()
+        responses.write(UInt32(looks.count))
         for look in looks {
-            let before = answers.count
-            try read(look, at: time, into: &answers)
-            guard answers.count <= Limits.atomicBytesMax else {
+            let before = responses.count
+            try read(look, at: time, into: &responses)
+            guard responses.count <= Limits.atomicBytesMax else {
                 throw ReplicaStore.answersAreTooLarge
             }
-            guard node.sessions[waiter]?.isBusy(for: answers.count) != true else { return false }
+            guard node.sessions[waiter]?.isBusy(for: responses.count) != true else { return false }
             guard context.now <= end else { throw Self.needsLog }
             subjects.append(
                 RequestQueue.Subject(
-                    keyHash: stableHash(store.key.bytes), presentBytes: answers.count - before,
+                    keyHash: stableHash(store.key.bytes), presentBytes: responses.count - before,
                     demand: WriteDemand()))
         }
         switch requests.read(operation.bytes, of: subjects, waiter) {
-        case .now: respond(to: waiter, with: answers)
+        case .now: respond(to: waiter, with: responses)
         case .taken: break
         case .full: return false
         }
@@ -57,20 +57,20 @@ extension GroupReplica {
         _ operation: ClientOperation, _ waiter: Waiter, _ sequencer: Sequencer
     ) throws(DatabaseError) {
         let looks = try operation.looks()
-        var answers = ByteWriter()
-        answers.write(UInt32(looks.count))
+        var responses = ByteWriter()
+        responses.write(UInt32(looks.count))
         for look in looks {
-            try store.read(look, sequencer) { answers.writeAnswer(to: look, $0, $1) }
-            guard answers.count <= Limits.atomicBytesMax else {
+            try store.read(look, sequencer) { responses.writeReply(to: look, $0, $1) }
+            guard responses.count <= Limits.atomicBytesMax else {
                 throw ReplicaStore.answersAreTooLarge
             }
         }
-        respond(to: waiter, with: answers)
+        respond(to: waiter, with: responses)
     }
 
     /// Leaves the storage key in `store.key`.
     private func read(
-        _ look: ClientOperation, at time: ReadTime, into answers: inout ByteWriter
+        _ look: ClientOperation, at time: ReadTime, into responses: inout ByteWriter
     ) throws(DatabaseError) {
         let owned = try store.locate(look)
         if owned.isImporting,
@@ -82,8 +82,8 @@ extension GroupReplica {
         var (isExpiring, isDamaged) = (false, false)
         try store.engine.get(store.key.bytes) { bytes in
             switch ReadFinding(bytes, for: look, names, at: time) {
-            case .answer(let found, _):
-                answers.writeAnswer(to: look, found.isMissing ? nil : found.record, found.excerpt)
+            case .response(let found, _):
+                responses.writeReply(to: look, found.isMissing ? nil : found.record, found.excerpt)
             case .ending: isExpiring = true
             case .damaged: isDamaged = true
             }
@@ -92,9 +92,9 @@ extension GroupReplica {
         if isExpiring { throw Self.needsLog }
     }
 
-    private func respond(to waiter: Waiter, with answers: ByteWriter) {
-        answers.bytes.withUnsafeBytes {
-            node.responder.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+    private func respond(to waiter: Waiter, with responses: ByteWriter) {
+        responses.bytes.withUnsafeBytes {
+            node.responder.reply(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }
 }

@@ -21,7 +21,8 @@ extension GroupReplica {
 
     /// Queues a command. Throws if the format version or the queue does not allow it.
     func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
-        let isTaken = try command.encoded(for: group, at: context.level).withUnsafeBytes { bytes in
+        let isTaken = try command.encoded(for: group, at: context.formatVersion).withUnsafeBytes {
+            bytes in
             HandoverStep(command) == nil
                 ? requests.write(bytes, keyHash: nil, waiter) : requests.writeAlone(bytes, waiter)
         }
@@ -92,35 +93,35 @@ extension GroupReplica {
     /// The batch is applied nowhere.
     func refuse(_ batch: RequestQueue.Batch) {
         context.metrics.proposalsRefused.increment()
-        for waiter in batch.waiters + batch.marks { answerNotLeader(waiter) }
-        for read in batch.reads { answerNotLeader(read.waiter) }
+        for waiter in batch.waiters + batch.marks { respondNotLeader(waiter) }
+        for read in batch.reads { respondNotLeader(read.waiter) }
     }
 
     /// Whether the batch is committed, or will be, is not known here.
     func leaveUnknown(_ batch: RequestQueue.Batch, _ error: DatabaseError) {
         context.metrics.proposalsUnknown.increment()
-        for waiter in batch.waiters + batch.marks { node.responder.answer(waiter, error: error) }
-        for read in batch.reads { answerNotLeader(read.waiter) }
+        for waiter in batch.waiters + batch.marks { node.responder.reply(waiter, error: error) }
+        for read in batch.reads { respondNotLeader(read.waiter) }
     }
 
-    func answerNotLeader(_ waiter: Waiter) {
+    func respondNotLeader(_ waiter: Waiter) {
         if isLeader {
-            node.responder.answer(
+            node.responder.reply(
                 waiter,
                 error: DatabaseError(
                     .unavailable,
                     "group \(group) is temporarily unable to accept requests; try again"))
         } else {
-            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.respondNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         }
     }
 
     /// Ends every request that waits here: logged ones with `error`, the others as not applied.
     func failWaiters(_ error: DatabaseError) {
-        for answer in answersForAll.takeAll() { send(answer, []) }
+        for response in answersForAll.takeAll() { send(response, []) }
         failLogged(error)
         refusePending()
-        for waiter in node.responder.unconfirmed.refuseAll(of: group) { answerNotLeader(waiter) }
+        for waiter in node.responder.unconfirmed.refuseAll(of: group) { respondNotLeader(waiter) }
     }
 
     /// Gives up on requests that were logged in a leadership which is over: no later entry has shown what became

@@ -30,10 +30,11 @@ extension GroupReplica {
         let key = store.key.bytes
         let names = try operation.code == .look ? operation.fieldNames() : nil
         let step: Step = try store.engine.get(key) { bytes in
-            let found: ReadAnswer
+            let found: ReadResponse
             let presentBytes: Int
             switch ReadFinding(bytes, for: operation, names, at: readTime) {
-            case .answer(let answer, let byteCount): (found, presentBytes) = (answer, byteCount)
+            case .response(let response, let byteCount):
+                (found, presentBytes) = (response, byteCount)
             case .ending(let recordBytes): return .ending(recordBytes: recordBytes)
             case .damaged: return .damaged
             }
@@ -49,7 +50,7 @@ extension GroupReplica {
                 : requests.read(
                     operation.bytes, keyHash: stableHash(key), presentBytes: presentBytes, waiter)
             switch place {
-            case .now: answer(operation, waiter, found)
+            case .now: reply(operation, waiter, found)
             case .taken: break
             case .full: return .comesAgain
             }
@@ -97,28 +98,28 @@ extension GroupReplica {
                     return try serveMultiKeyRead(operation, read.waiter, sequencer)
                 }
                 try store.read(operation, sequencer) {
-                    answer(operation, read.waiter, ReadAnswer(record: $0, excerpt: $1))
+                    reply(operation, read.waiter, ReadResponse(record: $0, excerpt: $1))
                 }
             }
         } catch {
             // A damaged record ends this replica, not the client: the next leader has another one.
             let isDamaged = error.code == .malformed
             if isDamaged {
-                answerNotLeader(read.waiter)
+                respondNotLeader(read.waiter)
             } else {
-                node.responder.answer(read.waiter, error: error)
+                node.responder.reply(read.waiter, error: error)
             }
             if isDamaged || error.code == .storageFailed { throw error }
         }
     }
 
-    func answer(_ operation: ClientOperation, _ waiter: Waiter, _ found: ReadAnswer) {
+    func reply(_ operation: ClientOperation, _ waiter: Waiter, _ found: ReadResponse) {
         context.metrics.gets.increment()
         if operation.flags.contains(.watches), found.isMissing {
-            return node.responder.answer(waiter, flags: [], sequencer: absenceToken(for: operation))
+            return node.responder.reply(waiter, flags: [], sequencer: absenceToken(for: operation))
         }
         found.respond(operation) {
-            node.responder.answer(waiter, flags: $0, sequencer: $1, payload: $2)
+            node.responder.reply(waiter, flags: $0, sequencer: $1, payload: $2)
         }
     }
 

@@ -16,8 +16,8 @@ extension GroupReplica {
     /// again, since the group's state may change in between. False: enough answers wait, for the router's
     /// connection or for a majority, and the operation has to come again.
     func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
-        guard isLed else {
-            node.responder.answer(
+        guard isRaftGroup else {
+            node.responder.reply(
                 waiter,
                 error: DatabaseError(
                     .refused,
@@ -30,11 +30,11 @@ extension GroupReplica {
             return admitRead(operation, waiter)
         }
         guard core.canPropose, !isTooMuch(operation) else {
-            answerNotLeader(waiter)
+            respondNotLeader(waiter)
             return true
         }
         if let number = operation.number, !number.isFor(core.term) {
-            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.respondNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
             return true
         }
         return takeInOrder(operation, waiter)
@@ -42,7 +42,7 @@ extension GroupReplica {
 
     private func takeProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         if !isLeader || !(operation.number?.isFor(core.term) ?? true) {
-            node.responder.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+            node.responder.respondNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         } else {
             // A program is counted when it runs, which is after its frame was timed.
             if let owned = store.state.shards[operation.shard] {
@@ -59,7 +59,7 @@ extension GroupReplica {
     /// For any thread, while the loop changes nothing.
     func readAdmission(at now: Instant) -> ReadAdmission {
         let role: ReadAdmission.Role =
-            if !isLed || isFailed || context.refusesRequests {
+            if !isRaftGroup || isFailed || context.refusesRequests {
                 .unavailable
             } else if core.canServeReads(at: now) {
                 .leaseholder(canPropose: core.canPropose)
@@ -79,7 +79,7 @@ extension GroupReplica {
             hasPendingWrite: requests.isWritten(store.key),
             hasUnconfirmedRead: node.responder.unconfirmed.hasRead(ofKey: operation.key))
         switch decision {
-        case .notLeader: answerNotLeader(waiter)
+        case .notLeader: respondNotLeader(waiter)
         case .stale: return takeStale(operation, waiter)
         case .now(let owned):
             do throws(DatabaseError) {
@@ -94,7 +94,7 @@ extension GroupReplica {
                 group, key: operation.key, isLeased: isLeased, &waiter)
             {
                 guard core.hasRoomForRead,
-                    node.responder.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
+                    node.responder.unconfirmed.byteCount <= UnconfirmedResponses.bytesMax
                 else {
                     node.responder.unconfirmed.withdraw(waiter)
                     return false
@@ -154,7 +154,7 @@ extension GroupReplica {
     ) throws(DatabaseError) -> Bool {
         switch operation.code {
         case .put, .delete:
-            if operation.code == .put, let lack = disk.lackOfRoom { throw lack }
+            if operation.code == .put, let lack = disk.lackOfSpace { throw lack }
             let hash = stableHash(store.key.bytes)
             guard waiter.slot < 0 || !programs.reservations.isReserved(hash) else { return false }
             try enqueue(operation.bytes, keyHash: hash, waiter: waiter)
@@ -170,7 +170,7 @@ extension GroupReplica {
     }
 
     func refuse(_ waiter: Waiter, _ error: DatabaseError) {
-        node.responder.answer(waiter, error: error)
+        node.responder.reply(waiter, error: error)
         if error.fault != nil { disk.report(error) }
     }
 }

@@ -18,10 +18,10 @@ extension GroupReplica {
             guard operation.code == .get, !isInstallingSnapshot,
                 let age = core.mandate.stateAge(at: context.now), age <= ageMax
             else {
-                answerNotLeader(waiter)
+                respondNotLeader(waiter)
                 return true
             }
-            return try answerStale(operation, waiter, age)
+            return try respondStale(operation, waiter, age)
         } catch {
             refuse(waiter, error)
             return true
@@ -34,7 +34,7 @@ extension GroupReplica {
             conversions.mayInclude(
                 shard.id, range: shard.range,
                 isConvertedHash: context.cluster.map.tables[shard.table]?.isConvertedHash,
-                level: context.level)
+                formatVersion: context.formatVersion)
         else { return false }
         var hasRecord = false
         let range = StorageLayout.range(store.id, shard.table, .all)
@@ -47,13 +47,13 @@ extension GroupReplica {
         return false
     }
 
-    private func answerStale(
+    private func respondStale(
         _ operation: ClientOperation, _ waiter: Waiter, _ age: Nanoseconds
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
         guard owned.isFinal(store.key.routedKey), try !mayAwaitConversion(owned) else {
             // The record may be elsewhere. The router tries the leader next.
-            answerNotLeader(waiter)
+            respondNotLeader(waiter)
             return true
         }
         let time = readTime
@@ -67,7 +67,7 @@ extension GroupReplica {
                     found = record
                 }
             }
-            let value = found?.answer(to: operation)
+            let value = found?.response(to: operation)
             guard node.sessions[waiter]?.isBusy(for: value?.count ?? 0) != true else {
                 return false
             }
@@ -80,7 +80,7 @@ extension GroupReplica {
                     bytes: value.count, to: owned, group: group, routedKey: store.key.routedKey)
             }
             payload.bytes.withUnsafeBytes {
-                node.responder.answer(
+                node.responder.reply(
                     waiter, flags: found == nil ? .aged : [.aged, .found],
                     sequencer: found?.sequencer ?? .zero, payload: $0)
             }

@@ -26,7 +26,7 @@ extension GroupReplica {
         guard transaction.result == nil else {
             throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
         }
-        node.costs.transactionalTables.noteTables(of: transaction, now: context.now) {
+        node.costs.transactionalTables.recordTables(of: transaction, now: context.now) {
             store.state.shards[$0]?.shard.table
         }
         // Records that there is no time to look up count as the worst that they can be.
@@ -91,11 +91,11 @@ extension GroupReplica {
     /// Log entries with such operations are unknown to the first release. A router that sends one knows of the format version already,
     /// and this node does in a moment.
     private func checkLevel() throws(DatabaseError) {
-        guard context.level < .loggedUpdates else { return }
+        guard context.formatVersion < .loggedUpdates else { return }
         throw DatabaseError(
             .unavailable,
             "this feature requires cluster format version 2, but the cluster is at"
-                + " \(context.level.rawValue): see kvctl upgrade status"
+                + " \(context.formatVersion.rawValue): see kvctl upgrade status"
         )
     }
 
@@ -116,16 +116,16 @@ extension GroupReplica {
         _ operation: UnsafeRawBufferPointer, _ subjects: [RequestQueue.Subject], _ waiter: Waiter,
         recordCount: Int = 1
     ) throws(DatabaseError) -> Bool {
-        if let lack = disk.lackOfRoom, subjects.contains(where: \.demand.needsRoom) { throw lack }
+        if let lack = disk.lackOfSpace, subjects.contains(where: \.demand.needsSpace) { throw lack }
         if waiter.slot >= 0,
             subjects.contains(where: { programs.reservations.isReserved($0.keyHash) })
         {
             return false
         }
-        let answerBytes = subjects.reduce(0) {
+        let responseBytes = subjects.reduce(0) {
             $0 + ($1.demand.answersValue ? $1.presentBytes : 0)
         }
-        guard node.sessions[waiter]?.isBusy(for: answerBytes) != true else { return false }
+        guard node.sessions[waiter]?.isBusy(for: responseBytes) != true else { return false }
         switch requests.update(operation, subjects, waiter, recordCount: recordCount) {
         case .taken: markDirty()
         case .full: return false
@@ -133,7 +133,7 @@ extension GroupReplica {
         }
         guard !store.absenceWatches.isEmpty else { return true }
         let entry = lastQueuedEntry
-        for subject in subjects where subject.demand.needsRoom {
+        for subject in subjects where subject.demand.needsSpace {
             store.absenceWatches.didQueueWrite(subject.keyHash, at: entry)
         }
         return true

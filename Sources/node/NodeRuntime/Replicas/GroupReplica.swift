@@ -147,7 +147,7 @@ final class GroupReplica: HostedReplica {
         core.step(event, now: now, into: &effects)
         node.observer?.didStep(self)
         performEffects()
-        if !answersForAll.isEmpty { answerForAll() }
+        if !answersForAll.isEmpty { respondForAll() }
         if restsUntil != .origin { restsUntil = nextWork }
     }
 
@@ -180,7 +180,7 @@ final class GroupReplica: HostedReplica {
 
     func didPersist(_ ticket: PersistTicket) {
         step(.persisted(ticket))
-        if requests.hasAlone { answerAlone() }
+        if requests.hasAlone { respondAlone() }
     }
 
     func receive(_ message: Message, from: ReplicaID, node sender: NodeID) {
@@ -214,10 +214,10 @@ final class GroupReplica: HostedReplica {
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, let commit) = message else { return false }
         let isBehind = backlog.byteCount > context.limits.backlogBytesMax
-        let lacksRoom =
+        let lacksSpace =
             disk.isSpent
             && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))
-        guard isBehind || lacksRoom else { return false }
+        guard isBehind || lacksSpace else { return false }
         if context.now < silentUntil { return true }
         // A new leader's first entry and changes of members are always welcome.
         guard entries.contains(where: { isBehind ? $0.kind == .command : $0.addsRecords })
@@ -332,7 +332,7 @@ final class GroupReplica: HostedReplica {
         }
         for (token, _) in refused {
             let waiter = node.responder.unconfirmed.refuse(UInt32(truncatingIfNeeded: token))
-            if let waiter { answerNotLeader(waiter) }
+            if let waiter { respondNotLeader(waiter) }
         }
         for (token, error) in membershipOutcomes {
             guard let waiter = membershipWaiters.removeValue(forKey: token) else { continue }
@@ -358,7 +358,7 @@ final class GroupReplica: HostedReplica {
 
     /// Tells routers and controllers once per term that this replica leads and serves.
     func announceLeadership() {
-        guard isLeader, isLed, core.canPropose, announcedTerm != core.term else { return }
+        guard isLeader, isRaftGroup, core.canPropose, announcedTerm != core.term else { return }
         announcedTerm = core.term
         node.announce(self)
     }

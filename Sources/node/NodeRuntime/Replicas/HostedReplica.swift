@@ -32,7 +32,7 @@ extension HostedReplica {
     var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
 
     /// False for a replica of quorum shards (`RangeStore`), which is the only member and the leader of its own log.
-    var isLed: Bool { store.ranges == nil }
+    var isRaftGroup: Bool { store.ranges == nil }
 
     /// The engine is being made durable with a new store: nothing may be applied or served.
     var isInstallingSnapshot: Bool { store.isSwitching }

@@ -194,7 +194,7 @@ struct ListMerge: Sendable {
         func add(_ routedKey: UnsafeRawBufferPointer, _ record: StoredRecord) -> Bool {
             switch record.isUnlisted ? .over : time.standing(of: record.value) {
             case .there:
-                let value = record.answer(
+                let value = record.response(
                     to: withoutValue ? .look : .get, withoutValue: withoutValue)
                 chunk.append(
                     ListedRecord(

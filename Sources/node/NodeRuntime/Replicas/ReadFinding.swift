@@ -9,7 +9,7 @@ import WireProtocol
 /// Between two entries of the log. Valid as long as those bytes.
 enum ReadFinding {
     /// `presentBytes`: what it counts as, for load and for limits.
-    case answer(ReadAnswer, presentBytes: Int)
+    case response(ReadResponse, presentBytes: Int)
     /// The record, or a field that is asked for, is over by this node's clock alone. Of the hash that may be left:
     case ending(recordBytes: Int)
     case damaged
@@ -20,7 +20,7 @@ enum ReadFinding {
         _ bytes: UnsafeRawBufferPointer?, for operation: ClientOperation, _ names: FieldNames?,
         at time: @autoclosure () -> ReadTime
     ) {
-        self = .answer(ReadAnswer(), presentBytes: 0)
+        self = .response(ReadResponse(), presentBytes: 0)
         guard let bytes else { return }
         guard let record = StoredRecord(bytes) else {
             self = .damaged
@@ -30,10 +30,10 @@ enum ReadFinding {
         let isPlain = record.value.deadline == .never && record.value.kind != .hash
         switch isPlain ? (.there, nil) : try? time().standing(of: record.value, names) {
         case (.there, let excerpt)?:
-            self = .answer(
-                ReadAnswer(record: record, excerpt: excerpt),
+            self = .response(
+                ReadResponse(record: record, excerpt: excerpt),
                 presentBytes: excerpt?.body.count ?? recordBytes)
-        case (.over, _)?: self = .answer(ReadAnswer(), presentBytes: recordBytes)
+        case (.over, _)?: self = .response(ReadResponse(), presentBytes: recordBytes)
         case (.ending, _)?:
             self = .ending(recordBytes: record.value.kind == .hash ? bytes.count : 0)
         case nil: self = .damaged
@@ -41,7 +41,7 @@ enum ReadFinding {
     }
 }
 
-struct ReadAnswer {
+struct ReadResponse {
     /// Nil: there is none, or it is over.
     var record: StoredRecord?
     /// The fields that are wanted of an inline hash.
@@ -59,7 +59,7 @@ struct ReadAnswer {
             return respond([], .zero, UnsafeRawBufferPointer(start: nil, count: 0))
         }
         guard let excerpt else {
-            return respond(.found, record.sequencer, record.answer(to: operation))
+            return respond(.found, record.sequencer, record.response(to: operation))
         }
         excerpt.body.withUnsafeBytes { respond(.found, record.sequencer, $0) }
     }

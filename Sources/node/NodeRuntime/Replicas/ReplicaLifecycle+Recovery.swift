@@ -28,7 +28,7 @@ extension ReplicaLifecycle {
     /// What they are found to owe outlasts this process, and the controller that remembers it.
     func remindReplicas(_ reminders: Reminders) {
         for replica in replicas.owners { rollbackGuard.verify(replica, with: reminders) }
-        for replica in replicas.elements where replica.isLed {
+        for replica in replicas.elements where replica.isRaftGroup {
             let before = replica.core.owed
             replica.step(reminders.event(for: replica.id))
             guard let owed = replica.core.owed, owed != before else { continue }
@@ -201,7 +201,7 @@ extension ReplicaLifecycle {
         if !store.garbage.isEmpty { garbage.add(replica) }
         if let obstacle {
             replica.stop(because: obstacle)
-        } else if !replica.isLed {
+        } else if !replica.isRaftGroup {
             rollbackGuard.didRecover(replica)
         }
         return replica

@@ -48,7 +48,7 @@ final class ReplicaLifecycle {
             return
         }
         // To log and engine a replica that follows no leader is a group of its own.
-        let members = group.isLed ? group.placements : [placement]
+        let members = group.isRaftGroup ? group.placements : [placement]
         create(group, placement, Membership(voters: members.map { Member($0) }), waiter)
     }
 
@@ -100,7 +100,7 @@ final class ReplicaLifecycle {
         let store = ReplicaStore(
             group.id, id, StoreContents(id: storeID, state: GroupState(membership: membership)),
             in: engine, group.engine, changes: changes,
-            ranges: group.isLed ? nil : RangeStore(storeID, in: engine))
+            ranges: group.isRaftGroup ? nil : RangeStore(storeID, in: engine))
         do throws(DatabaseError) {
             try store.create()
         } catch {
@@ -184,7 +184,7 @@ final class ReplicaLifecycle {
         replica.disk.releaseReserves()
         replica.disk.checkpoint(store.engine) { [unowned self] in
             replica.disk.log.stageRemoval(group: group)
-            if !replica.isLed { RollbackGuard.didRemove(replica) }
+            if !replica.isRaftGroup { RollbackGuard.didRemove(replica) }
             creating.removeAll { $0 == group }
             replica.snapshots.didRemoveReplica()
             garbage.add(rest)

@@ -32,7 +32,7 @@ final class ReplicaRegistry<Element: HostedReplica>: ReplicaLookup {
 
     func add(_ replica: Element) {
         byGroup.set(replica, for: replica.group)
-        if !replica.isLed { ownersByID[replica.id] = replica }
+        if !replica.isRaftGroup { ownersByID[replica.id] = replica }
     }
 
     func remove(_ replica: Element) {

@@ -52,7 +52,7 @@ extension ReplicaStore {
         settle(operation, decision.error)
         end(
             waiter, decision.error, decision.error == nil ? decision.sequencer : decision.previous,
-            found: decision.previous != .zero, answer: decision.answer, inherited: inherited,
+            found: decision.previous != .zero, response: decision.response, inherited: inherited,
             previous: previous)
     }
 
@@ -64,7 +64,7 @@ extension ReplicaStore {
         guard owns(operation) else { return end(waiter, Self.movedOn(operation.shard), .zero) }
         settle(operation, nil)
         guard waiter != nil || inherited != nil else { return }
-        end(waiter, nil, sequencer, answer: Bytes(operation.value), inherited: inherited)
+        end(waiter, nil, sequencer, response: Bytes(operation.value), inherited: inherited)
     }
 
     /// Whether the batch so far leaves the operation's shard here, with that epoch.
@@ -214,14 +214,15 @@ extension ReplicaStore {
 
     func end(
         _ waiter: Waiter?, _ error: DatabaseError?, _ sequencer: Sequencer, found: Bool = false,
-        answer: Bytes = [], inherited: RequestNumber? = nil,
+        response: Bytes = [], inherited: RequestNumber? = nil,
         previous: SettledWrites.PreviousRecord? = nil
     ) {
         guard waiter != nil || inherited != nil else { return }
         changes.outcomes.append(
             EngineChanges.Outcome(
                 waiter: waiter ?? .noOne, error: error, found: found, sequencer: sequencer,
-                answer: answer, proposed: changes.proposed, inherited: inherited, previous: previous
+                response: response, proposed: changes.proposed, inherited: inherited,
+                previous: previous
             ))
     }
 

@@ -24,15 +24,15 @@ extension ReplicaStore {
     ) throws(DatabaseError) {
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
-        var answers = ByteWriter()
+        var responses = ByteWriter()
         let error = try changes.together { () throws(DatabaseError) in
             if let error = try objection(to: transaction, operation, sequencer) { return error }
-            return try carryOut(transaction, operation, sequencer, into: &answers)
+            return try carryOut(transaction, operation, sequencer, into: &responses)
         }
         settle(operation, error)
         end(
             waiter, error, error == nil ? sequencer : .zero,
-            answer: error == nil ? answers.take() : [], inherited: inherited)
+            response: error == nil ? responses.take() : [], inherited: inherited)
     }
 
     /// Why nothing of it happens, or nil.
@@ -74,30 +74,30 @@ extension ReplicaStore {
     /// inline hash that has become a table; what was done is to be taken back.
     private func carryOut(
         _ transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer,
-        into answers: inout ByteWriter
+        into responses: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         let end = changes.workBytes + Self.transactionWorkMax
-        answers.write(UInt32(transaction.encodedCount - transaction.effects.count))
+        responses.write(UInt32(transaction.encodedCount - transaction.effects.count))
         let joined = JoinedUpdates.all(in: transaction)
         /// The results of operations that were carried out with an earlier one, by their places.
         var early: [Int: Bytes] = [:]
-        for (place, var operation) in transaction.operations.enumerated() {
+        for (index, var operation) in transaction.operations.enumerated() {
             operation.flags.formUnion(whole.flags.intersection(.previousImported))
-            if let updates = joined[place] {
+            if let updates = joined[index] {
                 early.merge(try carryOut(updates, operation, sequencer)) { $1 }
             }
-            if let answer = early.removeValue(forKey: place) {
-                answers.writeRaw(answer)
-            } else if let error = try carryOut(operation, sequencer, into: &answers) {
+            if let response = early.removeValue(forKey: index) {
+                responses.writeRaw(response)
+            } else if let error = try carryOut(operation, sequencer, into: &responses) {
                 return error
             }
             guard changes.workBytes <= end else { return Self.transactionIsTooLarge }
-            guard answers.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
+            guard responses.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
         }
         guard let result = transaction.result else { return nil }
-        TransactionAnswer(found: false, sequencer: sequencer, payload: result.value)
-            .encode(into: &answers)
-        guard answers.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
+        TransactionResponse(found: false, sequencer: sequencer, payload: result.value)
+            .encode(into: &responses)
+        guard responses.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
         for effect in transaction.effects { try apply(effect, sequencer, nil) }
         return nil
     }
@@ -115,18 +115,19 @@ extension ReplicaStore {
             let decision = try decide(operation, in: owned, sequencer, hash, asksPrevious: false)
             guard decision.error == nil else { return [:] }
             carryOut(decision, value, hash)
-            var answers: [Int: Bytes] = [:]
-            for (part, payload) in zip(updates.parts, try updates.answers(from: decision.answer)) {
+            var responses: [Int: Bytes] = [:]
+            for (part, payload) in zip(updates.parts, try updates.answers(from: decision.response))
+            {
                 var writer = ByteWriter()
                 writer.write(decision, payload)
-                answers[part.place] = writer.take()
+                responses[part.index] = writer.take()
             }
-            return answers
+            return responses
         }
     }
 
     private func carryOut(
-        _ operation: ClientOperation, _ sequencer: Sequencer, into answers: inout ByteWriter
+        _ operation: ClientOperation, _ sequencer: Sequencer, into responses: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         guard operation.code.isWrite else {
             var (claimant, isPaged) = (TableID?.none, false)
@@ -134,7 +135,7 @@ extension ReplicaStore {
                 // An empty list of fields asks for the deadline alone, which a table's name has as others.
                 if operation.value.count > 4 { claimant = try? record?.value.table() }
                 isPaged = record?.value.kind == .pagedHash
-                answers.writeAnswer(to: operation, record, excerpt)
+                responses.writeReply(to: operation, record, excerpt)
             }
             if isPaged, operation.flags.contains(.abortsOnError) { return .isPagedHash }
             return claimant.map { .isTable($0) }
@@ -152,7 +153,8 @@ extension ReplicaStore {
             return error
         }
         carryOut(decision, operation.value, hash)
-        answers.write(decision, decision.error.map { Bytes($0.message.utf8) } ?? decision.answer)
+        responses.write(
+            decision, decision.error.map { Bytes($0.message.utf8) } ?? decision.response)
         return nil
     }
 }
@@ -160,7 +162,7 @@ extension ReplicaStore {
 extension ByteWriter {
     fileprivate mutating func write(_ decision: WriteDecision, _ payload: Bytes) {
         payload.withUnsafeBytes { payload in
-            TransactionAnswer(
+            TransactionResponse(
                 error: decision.error?.code, found: decision.previous != .zero,
                 sequencer: decision.error == nil ? decision.sequencer : decision.previous,
                 payload: payload
@@ -168,18 +170,18 @@ extension ByteWriter {
         }
     }
 
-    mutating func writeAnswer(
+    mutating func writeReply(
         to operation: ClientOperation, _ record: StoredRecord?, _ excerpt: HashExcerpt?
     ) {
         func write(_ payload: UnsafeRawBufferPointer) {
-            TransactionAnswer(
+            TransactionResponse(
                 found: record != nil, sequencer: record?.sequencer ?? .zero, payload: payload
             ).encode(into: &self)
         }
         if let excerpt {
             excerpt.body.withUnsafeBytes { write($0) }
         } else {
-            write(record?.answer(to: operation) ?? UnsafeRawBufferPointer(start: nil, count: 0))
+            write(record?.response(to: operation) ?? UnsafeRawBufferPointer(start: nil, count: 0))
         }
     }
 }

@@ -34,7 +34,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
 
     func startSnapshot(to target: ReplicaID) {
         guard pushedSnapshots?.progressBytes(of: target) == nil else { return }
-        if context.level >= .bulkTransfers {
+        if context.formatVersion >= .bulkTransfers {
             snapshots.start(for: target)
         } else {
             makePushedSnapshots().start(to: target)
@@ -69,7 +69,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         if needsResync, position == last { return true }
         let keepsEntries = last.index > position.index && last.term >= position.term
         return core.needsSnapshot(at: position)
-            && !(keepsEntries && context.level >= .bulkTransfers)
+            && !(keepsEntries && context.formatVersion >= .bulkTransfers)
     }
 
     /// Precondition: the store was never installed, and no progress file names it.

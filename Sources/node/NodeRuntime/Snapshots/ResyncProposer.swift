@@ -34,7 +34,8 @@ final class ResyncProposer {
         let (log, group) = (context.log, LogField("group", replica.group))
         do throws(DatabaseError) {
             let command = LogCommand.resync(reference: replica.id)
-            try replica.enqueue(unawaited: command.encoded(for: replica.group, at: context.level))
+            try replica.enqueue(
+                unawaited: command.encoded(for: replica.group, at: context.formatVersion))
             log.notice(
                 "replicas may differ after an unsafe quorum recovery: resynchronizing followers from the leader",
                 [group])

@@ -147,27 +147,28 @@ final class SnapshotCopy {
         let scheduler = disk.scheduler
         do throws(DatabaseError) {
             let pulled = try result.get()
-            let answer = try SnapshotResponse.decode(pulled.summary)
-            guard answer.kind == .scan || answer.kind == .changes else { return answer.kind }
+            let response = try SnapshotResponse.decode(pulled.summary)
+            guard response.kind == .scan || response.kind == .changes else { return response.kind }
             let lastKeys = pulled.blocks.compactMap(\.lastKey)
             guard lastKeys.allSatisfy({ $0.withUnsafeBytes(SnapshotPullProgress.allKeys.contains) })
             else {
                 throw DatabaseError(
                     .malformed, "invalid snapshot: it contains keys that belong to no table")
             }
-            let (bytes, isScan) = (pulled.byteCount, answer.kind == .scan)
+            let (bytes, isScan) = (pulled.byteCount, response.kind == .scan)
             context.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
             scheduler.charge(
                 .repair, bytes: isScan ? bytes : 0,
                 records: pulled.blocks.reduce(0) { $0 + $1.count }, peer: pulled.load)
             let sliceBytes =
                 isScan
-                ? SliceSize.bytes(rate: scheduler.rate(of: .repair), copied: answer.progress.bytes)
+                ? SliceSize.bytes(
+                    rate: scheduler.rate(of: .repair), copied: response.progress.bytes)
                 : Self.changesBytesMax
             plan.receive(
-                answer, blocks: pulled.blocks, byteCount: bytes,
+                response, blocks: pulled.blocks, byteCount: bytes,
                 sliceBytes: min(sliceBytes, sliceBytesMax), now: context.now)
-            return answer.kind
+            return response.kind
         } catch {
             guard warningDue <= context.now else { return nil }
             warningDue = context.now + .seconds(30)

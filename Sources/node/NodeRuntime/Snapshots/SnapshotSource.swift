@@ -22,7 +22,7 @@ final class SnapshotSource {
         var sentBytes: Counter
 
         func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
-            let answer = try SnapshotPullReader(view, into: writer).answer(query)
+            let response = try SnapshotPullReader(view, into: writer).response(query)
             sentBytes.increment(by: UInt64(writer.byteCount))
             // The files of a store that is given up are dropped whatever views there are.
             if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
@@ -30,7 +30,7 @@ final class SnapshotSource {
                     .unavailable,
                     "snapshot transfer failed: the source replica has discarded its records")
             }
-            return answer.encoded()
+            return response.encoded()
         }
     }
 
@@ -88,7 +88,7 @@ final class SnapshotSource {
         readers.expire(membership, now: now)
         guard let journal = store.journal else { return }
         // Above what is written between two rounds of changes, unless the disk has no room even for that.
-        let share = disk.lackOfRoom == nil ? disk.size.totalBytes / 20 : 0
+        let share = disk.lackOfSpace == nil ? disk.size.totalBytes / 20 : 0
         let bytesMax: UInt64 = disk.isSpent ? 4 << 20 : max(64 << 20, share)
         let isTooLarge = journal.untrimmedBytes > bytesMax
         if isTooLarge {

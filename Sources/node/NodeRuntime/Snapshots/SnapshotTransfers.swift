@@ -103,7 +103,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
     // MARK: Messages
 
     /// A node that reaches the format version later than its peers joins in when they repeat themselves.
-    private var takesPart: Bool { replica.isLed && context.level >= .bulkTransfers }
+    private var takesPart: Bool { replica.isRaftGroup && context.formatVersion >= .bulkTransfers }
 
     func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {
         let query = try SnapshotQuery.decode(query)

@@ -26,7 +26,7 @@ final class LoadReporter {
         replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
                 group: $0.group, reads: $0.counter.admittedReads, writes: $0.counter.admittedWrites,
-                isMeasured: costs.isMeasuring && $0.isLed)
+                isMeasured: costs.isMeasuring && $0.isRaftGroup)
         }
     }
 
@@ -34,7 +34,7 @@ final class LoadReporter {
     func measure(canReport: Bool) {
         let measured = vitals.take()
         var report = costs.load.report(
-            groupTotals, withCosts: context.level >= .loadReports, now: context.now
+            groupTotals, withCosts: context.formatVersion >= .loadReports, now: context.now
         ) {
             group, shard in
             guard let replica = replicas[group], replica.isLeader,
@@ -43,18 +43,18 @@ final class LoadReporter {
             if case .fenced = owned.phase { return nil }
             return owned
         }
-        if context.level >= .loadReports { report.vitals = measured }
+        if context.formatVersion >= .loadReports { report.vitals = measured }
         report.transactionalTables = costs.transactionalTables.report(now: context.now)
         report.blockedGroups = replicas.elements.filter { $0.answersForAll.isBlocked }.map(\.group)
         let untimed = costs.update()
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)
-        if context.level < .measuredLoad { report.timings = nil }
+        if context.formatVersion < .measuredLoad { report.timings = nil }
         context.peers.measure(now: context.now)
         // A long interruption also breaks the connection to the controller, and must be reported once that is back.
         if canReport {
             let links = context.peers.takeReports(now: context.now)
-            if context.level >= .colocation { report.links = links }
+            if context.formatVersion >= .colocation { report.links = links }
         }
         (latest, number) = (report, number + 1)
     }

@@ -12,7 +12,9 @@ extension NodeStatus {
         for path in ["/console", NodePage.path] {
             daemon.addPage(path) { [self] request in
                 let page = NodePage(name: name, known: read(), request: request)
-                if let index = page.acting.flatMap({ page.link(to: NodePage.path, of: $0) }) {
+                if let index = page.activeController.flatMap({
+                    page.link(to: NodePage.path, of: $0)
+                }) {
                     return .console(at: index)
                 }
                 return daemon.inPlaceOfConsole(request) { page.whole(status: sentence()) }
@@ -32,7 +34,7 @@ private struct NodePage {
     let request: AdminRequest
 
     /// One that was frozen is still registered with, beside the one that took its place.
-    var acting: NodeStatus.ControllerStatus? {
+    var activeController: NodeStatus.ControllerStatus? {
         known.controllers.filter { $0.isRegistered && isHeard($0) }
             .max { $0.heardAt ?? .origin < $1.heardAt ?? .origin }
     }
@@ -43,10 +45,10 @@ private struct NodePage {
 
     func whole(status: String) -> PlainPage {
         var page: PlainPage
-        if let acting {
+        if let activeController {
             page = PlainPage("\(name) does not know the console's address")
             page.paragraph(
-                .text(acting.name ?? "\(acting.address)"),
+                .text(activeController.name ?? "\(activeController.address)"),
                 " is the active controller, but has reported no admin address. It needs ",
                 .code("listen.admin"),
                 " in its settings.")
@@ -69,7 +71,7 @@ private struct NodePage {
         }
         addClients(to: &page)
         page.paragraph("Its status line: ", .code(status))
-        if acting == nil {
+        if activeController == nil {
             let standbys = known.controllers.filter { !$0.isRegistered }
             page.addAdvice(
                 node: known.nodes.first { $0.id == known.node }?.rpcAddress,

@@ -73,7 +73,8 @@ extension NodeStatus.ReplicaStatus {
 extension GroupReplica {
     var status: NodeStatus.ReplicaStatus {
         NodeStatus.ReplicaStatus(
-            group: group, replica: id, role: isFailed ? "failed" : isLed ? "\(core.role)" : "owner",
+            group: group, replica: id,
+            role: isFailed ? "failed" : isRaftGroup ? "\(core.role)" : "owner",
             leader: core.leader, term: core.term, last: core.lastPosition.index,
             commit: core.commit, applied: store.state.applied.index, disk: disk.index,
             shards: store.state.shards.count, writesWaiting: requests.writeCount,
@@ -85,7 +86,7 @@ extension GroupReplica {
 
     private var service: NodeStatus.Service {
         guard !isFailed else { return .unknown }
-        guard isLed else { return .owners }
+        guard isRaftGroup else { return .owners }
         if isLeader { return core.canPropose ? .leader(context.cluster.node) : .nobody }
         return context.peers.isOpen(leaderNode) ? .leader(leaderNode) : .nobody
     }

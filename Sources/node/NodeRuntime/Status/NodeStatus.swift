@@ -225,7 +225,7 @@ final class NodeStatus: Sendable {
             "Age of the oldest change that this node has yet to back up."
         ) { [self] in
             read().backup.map { backup in
-                Double(backup.duties.map(\.lag.count).max() ?? 0) / 1e9
+                Double(backup.assignments.map(\.lag.count).max() ?? 0) / 1e9
             }
         }
         registry.gauge(
@@ -467,7 +467,7 @@ extension NodeServer {
                 continue
             }
             switch replica.core.role {
-            case _ where !replica.isLed: snapshot.owners += 1
+            case _ where !replica.isRaftGroup: snapshot.owners += 1
             case .leader: snapshot.leaders += 1
             case .learner: snapshot.learners += 1
             case .follower, .preCandidate, .candidate: snapshot.followers += 1

@@ -28,13 +28,13 @@ final class PullLink {
     /// For one pull while its source answers pings: a disk there may hang.
     private static let stallMax = Nanoseconds.seconds(30)
     /// A source may exceed the requested size by framing, a few records and the summary.
-    private static let answerBytesMax = 4 * PullRequest.bytesMax
+    private static let responseBytesMax = 4 * PullRequest.bytesMax
 
     private struct Pull {
         var request: PullRequest
         var completion: Completion
         var heard: Instant
-        var answer = UnverifiedResponse()
+        var response = UnverifiedResponse()
         var byteCount = 0
     }
 
@@ -103,7 +103,7 @@ extension PullLink: RPCConnectionDelegate {
         var reader = ByteReader(body)
         let token = try reader.readUInt64()
         guard kind == .pullAnswer, let received = pulls[token]?.byteCount,
-            received + body.count <= Self.answerBytesMax
+            received + body.count <= Self.responseBytesMax
         else {
             throw DatabaseError(
                 .malformed, "protocol error: a \(kind) message matches no pending copy request")
@@ -112,12 +112,12 @@ extension PullLink: RPCConnectionDelegate {
         pulls[token]?.heard = heard
         pulls[token]?.byteCount += body.count
         switch try PullPart(from: &reader) {
-        case .block(let block): pulls[token]?.answer.blocks.append(block)
-        case .summary(let piece): pulls[token]?.answer.summary += piece
+        case .block(let block): pulls[token]?.response.blocks.append(block)
+        case .summary(let piece): pulls[token]?.response.summary += piece
         case .end(let load, let error):
             guard var pull = pulls.removeValue(forKey: token) else { return }
-            pull.answer.load = load
-            pull.completion(error.map { .failure($0) } ?? .success(pull.answer))
+            pull.response.load = load
+            pull.completion(error.map { .failure($0) } ?? .success(pull.response))
         }
     }
 

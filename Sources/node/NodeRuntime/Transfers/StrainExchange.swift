@@ -26,7 +26,7 @@ final class StrainExchange {
         context.times.advance(to: now)
         let strain = max(context.times.strain, peers.highest(now: now))
         for disk in disks { disk.scheduler.advance(strain: strain) }
-        guard context.level >= .measuredLoad else { return }
+        guard context.formatVersion >= .measuredLoad else { return }
         send(StrainReport(strain: context.times.strain, disturbsClients: disturbsClients))
     }
 
@@ -36,7 +36,9 @@ final class StrainExchange {
     }
 
     private func send(_ own: StrainReport) {
-        func running() -> [any HostedReplica] { replicas.all.filter { $0.isLed && !$0.isFailed } }
+        func running() -> [any HostedReplica] {
+            replicas.all.filter { $0.isRaftGroup && !$0.isFailed }
+        }
         let reports = peers.reports(
             of: own,
             followers: {

@@ -53,11 +53,11 @@ final class Transfers {
         if source == context.cluster.node {
             server.read(query, bytesMax: bytesMax, for: source, then: finish)
         } else if let link = link(to: source) {
-            link.pull(query, bytesMax: bytesMax) { answer in
+            link.pull(query, bytesMax: bytesMax) { response in
                 guard !task.isCancelled else { return }
                 jobs.fetch(
                     on: disk.transferThreads.reader,
-                    { Result { () throws(DatabaseError) in try answer.get().verified() } },
+                    { Result { () throws(DatabaseError) in try response.get().verified() } },
                     then: finish)
             }
         } else {

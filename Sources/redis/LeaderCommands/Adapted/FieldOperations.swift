@@ -87,14 +87,14 @@ struct FieldOperations {
     private func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError)
     {
-        let answers = try HashWriter(key: key, evaluation: evaluation).update(
+        let responses = try HashWriter(key: key, evaluation: evaluation).update(
             updates, if: condition)
         var results = try ResultWriter(
-            definition, command, count: answers?.count ?? 1, into: evaluation)
-        guard let answers else {
+            definition, command, count: responses?.count ?? 1, into: evaluation)
+        guard let responses else {
             return try results.add(StoreResult(exists: true, isApplied: false))
         }
-        for answer in answers { try results.add(answer) }
+        for response in responses { try results.add(response) }
     }
 }
 

@@ -12,7 +12,7 @@ struct HashWriter {
 
     /// Nil, and no change, unless `condition` holds for all fields.
     func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
-        throws(DatabaseError) -> [ValueAnswer]?
+        throws(DatabaseError) -> [ValueResponse]?
     {
         let value = try store.value(of: key)
         if let value, value.kind == .pagedHash {
@@ -26,7 +26,7 @@ struct HashWriter {
     private func update(
         inline value: StoredValue?, _ updates: [FieldUpdate], _ condition: UpdateOptions
     )
-        throws(DatabaseError) -> [ValueAnswer]?
+        throws(DatabaseError) -> [ValueResponse]?
     {
         try store.charge(updates.count * WorkCost.sorting)
         let attempt = Result { () throws(DatabaseError) in
@@ -42,7 +42,7 @@ struct HashWriter {
         }
         let outcome = try attempt.get()
         try store.apply(outcome.effect, to: key)
-        return outcome.answer.isMet ? outcome.fields : nil
+        return outcome.response.isMet ? outcome.fields : nil
     }
 
     private func outgrowsRecord(_ attempt: Result<ValueOutcome, DatabaseError>) -> Bool {
@@ -60,15 +60,15 @@ struct HashWriter {
     private func update(
         _ hash: consuming PagedHash, _ updates: [FieldUpdate], _ condition: UpdateOptions
     )
-        throws(DatabaseError) -> [ValueAnswer]?
+        throws(DatabaseError) -> [ValueResponse]?
     {
         for update in updates where !condition.isEmpty {
             let exists = try hash.field(ByteSlice(update.name)) != nil
             if condition.contains(exists ? .ifAbsent : .ifPresent) { return nil }
         }
-        var answers: [ValueAnswer] = []
-        for update in updates { answers.append(try hash.apply(update)) }
+        var responses: [ValueResponse] = []
+        for update in updates { responses.append(try hash.apply(update)) }
         try hash.save()
-        return answers
+        return responses
     }
 }

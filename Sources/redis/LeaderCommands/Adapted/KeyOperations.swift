@@ -88,7 +88,7 @@ struct KeyOperations {
     }
 
     private func apply(_ update: ValueUpdate, at position: Int)
-        throws(DatabaseError) -> ValueAnswer
+        throws(DatabaseError) -> ValueResponse
     {
         let key = command.bytes(position)
         let old = try store.value(of: key)
@@ -96,7 +96,7 @@ struct KeyOperations {
             try RecordUpdate(.value(update)).apply(to: old, at: store.now)
         }
         try store.apply(outcome.effect, to: key)
-        return outcome.answer
+        return outcome.response
     }
 
     /// False if nothing was copied.

@@ -45,10 +45,10 @@ struct ResultWriter {
         try add(result)
     }
 
-    mutating func add(_ answer: ValueAnswer) throws(DatabaseError) {
-        guard let value = answer.value else { return try add(StoreResult(answer, value: nil)) }
+    mutating func add(_ response: ValueResponse) throws(DatabaseError) {
+        guard let value = response.value else { return try add(StoreResult(response, value: nil)) }
         try value.withRawBytes { (value) throws(DatabaseError) in
-            try add(StoreResult(answer, value: value))
+            try add(StoreResult(response, value: value))
         }
     }
 }

@@ -91,16 +91,16 @@ struct MultiPop {
     {
         _ = try command.int(position, atLeast: 1, or: "numkeys should be greater than 0")
         keys = command.countedKeys(after: position)
-        let place = keys.upperBound
-        guard !keys.isEmpty, place < command.count else { throw .syntax }
-        isFromStart = command.argument(place, is: start)
-        guard isFromStart || command.argument(place, is: end) else { throw .syntax }
-        guard place + 1 < command.count else { return }
-        guard place + 2 < command.count, command.argument(place + 1, is: "COUNT") else {
+        let index = keys.upperBound
+        guard !keys.isEmpty, index < command.count else { throw .syntax }
+        isFromStart = command.argument(index, is: start)
+        guard isFromStart || command.argument(index, is: end) else { throw .syntax }
+        guard index + 1 < command.count else { return }
+        guard index + 2 < command.count, command.argument(index + 1, is: "COUNT") else {
             throw .syntax
         }
-        count = try command.int(place + 2, atLeast: 1, or: "count should be greater than 0")
-        guard place + 3 == command.count else { throw .syntax }
+        count = try command.int(index + 2, atLeast: 1, or: "count should be greater than 0")
+        guard index + 3 == command.count else { throw .syntax }
     }
 }
 

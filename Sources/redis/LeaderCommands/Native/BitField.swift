@@ -51,19 +51,19 @@ struct BitField {
 
     private static func parse(_ command: ParsedCommand) throws(DatabaseError) -> [BitField] {
         var fields: [BitField] = []
-        var (place, overflow) = (2, Overflow.wrap)
-        while place < command.count {
-            let following = command.count - place - 1
+        var (index, overflow) = (2, Overflow.wrap)
+        while index < command.count {
+            let following = command.count - index - 1
             let isWrite =
-                command.argument(place, is: "SET") || command.argument(place, is: "INCRBY")
-            if following >= 1, command.argument(place, is: "OVERFLOW") {
-                overflow = try Self.overflow(command, place + 1)
-                place += 2
+                command.argument(index, is: "SET") || command.argument(index, is: "INCRBY")
+            if following >= 1, command.argument(index, is: "OVERFLOW") {
+                overflow = try Self.overflow(command, index + 1)
+                index += 2
             } else if isWrite
-                ? following >= 3 : following >= 2 && command.argument(place, is: "GET")
+                ? following >= 3 : following >= 2 && command.argument(index, is: "GET")
             {
-                fields.append(try BitField(command, at: place, overflow))
-                place += isWrite ? 4 : 3
+                fields.append(try BitField(command, at: index, overflow))
+                index += isWrite ? 4 : 3
             } else {
                 throw .syntax
             }
@@ -71,21 +71,21 @@ struct BitField {
         return fields
     }
 
-    private static func overflow(_ command: ParsedCommand, _ place: Int) throws(DatabaseError)
+    private static func overflow(_ command: ParsedCommand, _ index: Int) throws(DatabaseError)
         -> Overflow
     {
-        if command.argument(place, is: "WRAP") { return .wrap }
-        if command.argument(place, is: "SAT") { return .saturate }
-        guard command.argument(place, is: "FAIL") else {
+        if command.argument(index, is: "WRAP") { return .wrap }
+        if command.argument(index, is: "SAT") { return .saturate }
+        guard command.argument(index, is: "FAIL") else {
             throw .invalid("Invalid OVERFLOW type specified")
         }
         return .fail
     }
 
-    private init(_ command: ParsedCommand, at place: Int, _ overflow: Overflow)
+    private init(_ command: ParsedCommand, at index: Int, _ overflow: Overflow)
         throws(DatabaseError)
     {
-        let type = command.text(place + 1)
+        let type = command.text(index + 1)
         isSigned = type.first == "i"
         guard isSigned || type.first == "u", let width = Int(type.dropFirst()),
             (1...(isSigned ? 64 : 63)).contains(width)
@@ -94,14 +94,14 @@ struct BitField {
                 "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
             )
         }
-        let offset = try command.bitOffset(place + 2, fieldWidth: width)
+        let offset = try command.bitOffset(index + 2, fieldWidth: width)
         bits = offset..<offset + width
         self.overflow = overflow
-        if command.argument(place, is: "GET") {
+        if command.argument(index, is: "GET") {
             action = .get
         } else {
-            let number = try command.canonicalInteger(place + 3)
-            action = command.argument(place, is: "SET") ? .set(number) : .add(number)
+            let number = try command.canonicalInteger(index + 3)
+            action = command.argument(index, is: "SET") ? .set(number) : .add(number)
         }
     }
 

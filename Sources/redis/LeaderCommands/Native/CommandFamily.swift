@@ -23,12 +23,13 @@ struct CommandFamily {
     init(_ group: CommandGroup) { self.group = group }
 
     func command(
-        _ name: String, _ arity: Int, _ access: CommandAccess, keys: Keys = .first, _ form: String,
+        _ name: String, _ arity: Int, _ access: CommandAccess, keys: Keys = .first,
+        _ syntax: String,
         _ summary: String, timeout: LeaderCommand.Timeout? = nil,
         alsoReads: (@Sendable (ParsedCommand) -> Bool)? = nil, run: @escaping LeaderCommand.Body
     ) -> LeaderCommand {
         var spec = CommandSpec(
-            name: name, arity: arity, group: group, access: access, keyPosition: 1, form: form,
+            name: name, arity: arity, group: group, access: access, keyPosition: 1, syntax: syntax,
             summary: summary)
         spec.alsoReads = alsoReads
         switch keys {

@@ -33,21 +33,21 @@ struct CommonSubsequence {
     private var matchLengthMin = 0
 
     private init(_ command: ParsedCommand) throws(DatabaseError) {
-        var place = 3
-        while place < command.count {
-            if command.argument(place, is: "LEN") {
+        var index = 3
+        while index < command.count {
+            if command.argument(index, is: "LEN") {
                 wantsLength = true
-            } else if command.argument(place, is: "IDX") {
+            } else if command.argument(index, is: "IDX") {
                 wantsIndexes = true
-            } else if command.argument(place, is: "WITHMATCHLEN") {
+            } else if command.argument(index, is: "WITHMATCHLEN") {
                 wantsMatchLengths = true
-            } else if place + 1 < command.count, command.argument(place, is: "MINMATCHLEN") {
-                place += 1
-                matchLengthMin = try command.int(place)
+            } else if index + 1 < command.count, command.argument(index, is: "MINMATCHLEN") {
+                index += 1
+                matchLengthMin = try command.int(index)
             } else {
                 throw .syntax
             }
-            place += 1
+            index += 1
         }
         if wantsLength, wantsIndexes {
             throw .invalid("If you want both the length and indexes, please just use IDX.")

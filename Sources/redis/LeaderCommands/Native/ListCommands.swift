@@ -87,19 +87,19 @@ enum ListCommands {
     {
         var (rank, lengthMax) = (1, 0)
         var wanted: Int?
-        for place in stride(from: 3, to: command.count, by: 2) {
-            guard place + 1 < command.count else { throw .syntax }
-            if command.argument(place, is: "RANK") {
-                rank = try command.symmetricInt(place + 1)
+        for index in stride(from: 3, to: command.count, by: 2) {
+            guard index + 1 < command.count else { throw .syntax }
+            if command.argument(index, is: "RANK") {
+                rank = try command.symmetricInt(index + 1)
                 guard rank != 0 else {
                     throw .invalid(
                         "RANK can't be zero: use 1 to start from the first match, 2 from the second"
                             + " ... or use negative to start from the end of the list")
                 }
-            } else if command.argument(place, is: "COUNT") {
-                wanted = try command.int(place + 1, atLeast: 0, or: "COUNT can't be negative")
-            } else if command.argument(place, is: "MAXLEN") {
-                lengthMax = try command.int(place + 1, atLeast: 0, or: "MAXLEN can't be negative")
+            } else if command.argument(index, is: "COUNT") {
+                wanted = try command.int(index + 1, atLeast: 0, or: "COUNT can't be negative")
+            } else if command.argument(index, is: "MAXLEN") {
+                lengthMax = try command.int(index + 1, atLeast: 0, or: "MAXLEN can't be negative")
             } else {
                 throw .syntax
             }

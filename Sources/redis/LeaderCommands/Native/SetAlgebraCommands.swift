@@ -49,11 +49,11 @@ enum SetAlgebraCommands {
             throw .invalid("Number of keys can't be greater than number of args")
         }
         var limit = Int.max
-        for place in stride(from: keys.upperBound, to: command.count, by: 2) {
-            guard place + 1 < command.count, command.argument(place, is: "LIMIT") else {
+        for index in stride(from: keys.upperBound, to: command.count, by: 2) {
+            guard index + 1 < command.count, command.argument(index, is: "LIMIT") else {
                 throw .syntax
             }
-            limit = try command.cardinalityLimit(place + 1)
+            limit = try command.cardinalityLimit(index + 1)
         }
         var combination = try sets(keys, command, evaluation)
         combination.limit = limit

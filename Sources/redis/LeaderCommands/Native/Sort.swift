@@ -9,7 +9,7 @@ import ValueCore
 
 struct Sort {
     private static let generic = CommandFamily(.generic)
-    private static let form = "key [BY nosort] [LIMIT offset count] [GET #] [ASC|DESC] [ALPHA]"
+    private static let syntax = "key [BY nosort] [LIMIT offset count] [GET #] [ASC|DESC] [ALPHA]"
 
     static let commands: [LeaderCommand] = [
         generic.command(
@@ -17,11 +17,11 @@ struct Sort {
             keys: .found(first: 1) { command in
                 (try? Sort(command, mayStore: true))?.destination.map { [1, $0] } ?? [1]
             },
-            "\(form) [STORE destination]",
+            "\(syntax) [STORE destination]",
             "return or store the sorted elements of a list, set or sorted set",
             run: body(mayStore: true)),
         generic.command(
-            "sort_ro", -2, .reads, form, "like SORT, without STORE", run: body(mayStore: false)),
+            "sort_ro", -2, .reads, syntax, "like SORT, without STORE", run: body(mayStore: false)),
     ]
 
     private var isDescending = false
@@ -41,36 +41,36 @@ struct Sort {
     }
 
     private init(_ command: ParsedCommand, mayStore: Bool) throws(DatabaseError) {
-        var place = 2
-        while place < command.count {
-            let following = command.count - place - 1
-            if command.argument(place, is: "ASC") || command.argument(place, is: "DESC") {
-                isDescending = command.argument(place, is: "DESC")
-            } else if command.argument(place, is: "ALPHA") {
+        var index = 2
+        while index < command.count {
+            let following = command.count - index - 1
+            if command.argument(index, is: "ASC") || command.argument(index, is: "DESC") {
+                isDescending = command.argument(index, is: "DESC")
+            } else if command.argument(index, is: "ALPHA") {
                 isAlphabetic = true
-            } else if following >= 2, command.argument(place, is: "LIMIT") {
-                (offset, limit) = (max(0, try command.int(place + 1)), try command.int(place + 2))
-                place += 2
-            } else if following >= 1, mayStore, command.argument(place, is: "STORE") {
-                place += 1
-                destination = place
-            } else if following >= 1, command.argument(place, is: "BY") {
-                place += 1
+            } else if following >= 2, command.argument(index, is: "LIMIT") {
+                (offset, limit) = (max(0, try command.int(index + 1)), try command.int(index + 2))
+                index += 2
+            } else if following >= 1, mayStore, command.argument(index, is: "STORE") {
+                index += 1
+                destination = index
+            } else if following >= 1, command.argument(index, is: "BY") {
+                index += 1
                 // In Redis, any pattern without an asterisk means "nosort".
-                guard !command[place].contains(UInt8(ascii: "*")) else {
+                guard !command[index].contains(UInt8(ascii: "*")) else {
                     throw .invalid("SORT does not support BY with a key pattern, only BY nosort")
                 }
                 keepsOrder = true
-            } else if following >= 1, command.argument(place, is: "GET") {
-                place += 1
-                guard command.argument(place, is: "#") else {
+            } else if following >= 1, command.argument(index, is: "GET") {
+                index += 1
+                guard command.argument(index, is: "#") else {
                     throw .invalid("SORT does not support GET with a key pattern, only GET #")
                 }
                 getCount += 1
             } else {
                 throw .syntax
             }
-            place += 1
+            index += 1
         }
     }
 

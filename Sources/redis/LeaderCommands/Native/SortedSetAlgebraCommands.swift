@@ -25,15 +25,16 @@ enum SortedSetAlgebraCommands {
     private static func forms(_ name: String, _ operation: Combination.Operation, _ result: String)
         -> [LeaderCommand]
     {
-        let form =
+        let syntax =
             operation == .difference
             ? keysForm : "\(keysForm) [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]"
         return [
             sortedSet.command(
-                name, -3, .reads, keys: .counted(at: 1), "\(form) [WITHSCORES]", "return \(result)",
+                name, -3, .reads, keys: .counted(at: 1), "\(syntax) [WITHSCORES]",
+                "return \(result)",
                 run: combine(name, operation, .reply)),
             sortedSet.command(
-                "\(name)store", -4, .stores, keys: .destinationAndCounted, "destination \(form)",
+                "\(name)store", -4, .stores, keys: .destinationAndCounted, "destination \(syntax)",
                 "store \(result); returns the number of members",
                 run: combine("\(name)store", operation, .destination)),
         ]
@@ -77,39 +78,39 @@ enum SortedSetAlgebraCommands {
         _ output: Output, into combination: inout Combination
     ) throws(DatabaseError) -> Bool {
         let hasScoreOptions = operation != .difference && output != .count
-        var (place, withScores) = (start, false)
-        while place < command.count {
-            let following = command.count - place - 1
+        var (position, withScores) = (start, false)
+        while position < command.count {
+            let following = command.count - position - 1
             if hasScoreOptions, following >= combination.operands.count,
-                command.argument(place, is: "WEIGHTS")
+                command.argument(position, is: "WEIGHTS")
             {
                 for index in combination.operands.indices {
-                    place += 1
+                    position += 1
                     combination.operands[index].weight = try command.score(
-                        place, or: "weight value is not a float")
+                        position, or: "weight value is not a float")
                 }
-            } else if hasScoreOptions, following > 0, command.argument(place, is: "AGGREGATE") {
-                place += 1
-                combination.aggregate = try aggregate(command, place)
-            } else if output == .reply, command.argument(place, is: "WITHSCORES") {
+            } else if hasScoreOptions, following > 0, command.argument(position, is: "AGGREGATE") {
+                position += 1
+                combination.aggregate = try aggregate(command, position)
+            } else if output == .reply, command.argument(position, is: "WITHSCORES") {
                 withScores = true
-            } else if output == .count, following > 0, command.argument(place, is: "LIMIT") {
-                place += 1
-                combination.limit = try command.cardinalityLimit(place)
+            } else if output == .count, following > 0, command.argument(position, is: "LIMIT") {
+                position += 1
+                combination.limit = try command.cardinalityLimit(position)
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         return withScores
     }
 
-    private static func aggregate(_ command: ParsedCommand, _ place: Int) throws(DatabaseError)
+    private static func aggregate(_ command: ParsedCommand, _ index: Int) throws(DatabaseError)
         -> Combination.Aggregate
     {
-        if command.argument(place, is: "SUM") { return .sum }
-        if command.argument(place, is: "MIN") { return .min }
-        guard command.argument(place, is: "MAX") else { throw .syntax }
+        if command.argument(index, is: "SUM") { return .sum }
+        if command.argument(index, is: "MIN") { return .min }
+        guard command.argument(index, is: "MAX") else { throw .syntax }
         return .max
     }
 }

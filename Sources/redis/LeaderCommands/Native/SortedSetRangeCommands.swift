@@ -66,23 +66,23 @@ enum SortedSetRangeCommands {
         ) throws(DatabaseError) {
             self.isReversed = isReversed
             var kind = fixedKind
-            var place = key + 3
-            while place < command.count {
-                if key == 1, command.argument(place, is: "WITHSCORES") {
+            var index = key + 3
+            while index < command.count {
+                if key == 1, command.argument(index, is: "WITHSCORES") {
                     withScores = true
-                } else if place + 2 < command.count, command.argument(place, is: "LIMIT") {
-                    (offset, limit) = (try command.int(place + 1), try command.int(place + 2))
-                    place += 2
-                } else if fixedKind == nil, !self.isReversed, command.argument(place, is: "REV") {
+                } else if index + 2 < command.count, command.argument(index, is: "LIMIT") {
+                    (offset, limit) = (try command.int(index + 1), try command.int(index + 2))
+                    index += 2
+                } else if fixedKind == nil, !self.isReversed, command.argument(index, is: "REV") {
                     self.isReversed = true
-                } else if kind == nil, command.argument(place, is: "BYSCORE") {
+                } else if kind == nil, command.argument(index, is: "BYSCORE") {
                     kind = .score
-                } else if kind == nil, command.argument(place, is: "BYLEX") {
+                } else if kind == nil, command.argument(index, is: "BYLEX") {
                     kind = .member
                 } else {
                     throw .syntax
                 }
-                place += 1
+                index += 1
             }
             let isByRank = kind == nil || kind == .rank
             if isByRank, limit != -1 {

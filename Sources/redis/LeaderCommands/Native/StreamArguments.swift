@@ -102,24 +102,24 @@ struct StreamOptions {
     private var limit: Int?
 
     init(_ command: ParsedCommand, adds: Bool) throws(DatabaseError) {
-        var place = 2
-        while place < command.count, id == nil {
-            let hasValue = place + 1 < command.count
+        var index = 2
+        while index < command.count, id == nil {
+            let hasValue = index + 1 < command.count
             if hasValue,
-                command.argument(place, is: "MAXLEN") || command.argument(place, is: "MINID")
+                command.argument(index, is: "MAXLEN") || command.argument(index, is: "MINID")
             {
-                try readThreshold(command, at: &place)
-            } else if hasValue, command.argument(place, is: "LIMIT") {
-                place += 1
-                limit = try Self.count(command, place, of: "LIMIT")
-            } else if adds, command.argument(place, is: "NOMKSTREAM") {
+                try readThreshold(command, at: &index)
+            } else if hasValue, command.argument(index, is: "LIMIT") {
+                index += 1
+                limit = try Self.count(command, index, of: "LIMIT")
+            } else if adds, command.argument(index, is: "NOMKSTREAM") {
                 createsStream = false
             } else if adds {
-                id = (try NewStreamID(command.slice(place)), place)
+                id = (try NewStreamID(command.slice(index)), index)
             } else {
                 throw .syntax
             }
-            place += 1
+            index += 1
         }
         if threshold == nil, limit ?? 0 > 0 {
             throw .invalid(
@@ -147,30 +147,30 @@ struct StreamOptions {
         return count
     }
 
-    /// Leaves `place` at the option's last argument.
-    private mutating func readThreshold(_ command: ParsedCommand, at place: inout Int)
+    /// Leaves `index` at the option's last argument.
+    private mutating func readThreshold(_ command: ParsedCommand, at index: inout Int)
         throws(DatabaseError)
     {
         guard threshold == nil else {
             throw .invalid(
                 "syntax error, MAXLEN and MINID options at the same time are not compatible")
         }
-        let isLength = command.argument(place, is: "MAXLEN")
-        place += 1
-        if place + 1 < command.count {
-            isApproximate = command.argument(place, is: "~")
-            if isApproximate || command.argument(place, is: "=") { place += 1 }
+        let isLength = command.argument(index, is: "MAXLEN")
+        index += 1
+        if index + 1 < command.count {
+            isApproximate = command.argument(index, is: "~")
+            if isApproximate || command.argument(index, is: "=") { index += 1 }
         }
         threshold =
             try isLength
-            ? .length(Self.count(command, place, of: "MAXLEN"))
-            : .id(StreamID(command.slice(place)))
+            ? .length(Self.count(command, index, of: "MAXLEN"))
+            : .id(StreamID(command.slice(index)))
     }
 
-    private static func count(_ command: ParsedCommand, _ place: Int, of option: String)
+    private static func count(_ command: ParsedCommand, _ index: Int, of option: String)
         throws(DatabaseError) -> Int
     {
-        let count = try command.int(place)
+        let count = try command.int(index)
         guard count >= 0 else { throw .invalid("The \(option) argument must be >= 0.") }
         return count
     }

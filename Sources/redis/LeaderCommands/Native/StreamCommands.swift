@@ -77,11 +77,11 @@ enum StreamCommands {
             let first = try StreamID(bound: command.slice(isReversed ? 3 : 2), isUpper: false)
             let last = try StreamID(bound: command.slice(isReversed ? 2 : 3), isUpper: true)
             var limit = Int.max
-            for place in stride(from: 4, to: command.count, by: 2) {
-                guard place + 1 < command.count, command.argument(place, is: "COUNT") else {
+            for index in stride(from: 4, to: command.count, by: 2) {
+                guard index + 1 < command.count, command.argument(index, is: "COUNT") else {
                     throw .syntax
                 }
-                limit = try command.int(place + 1)
+                limit = try command.int(index + 1)
             }
             let stream = try StoredStream(command.bytes(1), in: evaluation.store)
             guard stream.exists else { return evaluation.reply.array(count: 0) }
@@ -126,13 +126,13 @@ enum StreamCommands {
         let id = try StreamID(command.slice(2))
         var added: Int?
         var deleted = StreamID.min
-        for place in stride(from: 3, to: command.count, by: 2) {
-            guard place + 1 < command.count else { throw .syntax }
-            if command.argument(place, is: "ENTRIESADDED") {
-                added = try command.int(place + 1)
+        for index in stride(from: 3, to: command.count, by: 2) {
+            guard index + 1 < command.count else { throw .syntax }
+            if command.argument(index, is: "ENTRIESADDED") {
+                added = try command.int(index + 1)
                 guard added ?? 0 >= 0 else { throw .invalid("entries_added must be positive") }
-            } else if command.argument(place, is: "MAXDELETEDID") {
-                deleted = try StreamID(command.slice(place + 1))
+            } else if command.argument(index, is: "MAXDELETEDID") {
+                deleted = try StreamID(command.slice(index + 1))
                 guard id >= deleted else { throw refuse("the provided max_deleted_entry_id") }
             } else {
                 throw .syntax

@@ -12,7 +12,7 @@ enum StreamInfo {
     static let command = LeaderCommand(
         CommandSpec(
             name: "xinfo|stream", arity: -3, group: .stream, access: .reads, keyPosition: 2,
-            form: "key [FULL [COUNT count]]",
+            syntax: "key [FULL [COUNT count]]",
             summary: "return the length, last ID and counters of a stream"),
         timeout: nil, run: run)
 

@@ -22,23 +22,23 @@ struct StreamRead {
     private var timeout: Nanoseconds?
 
     private init(_ command: ParsedCommand) throws(DatabaseError) {
-        for place in stride(from: 1, to: command.count, by: 2) {
-            let following = command.count - place - 1
+        for index in stride(from: 1, to: command.count, by: 2) {
+            let following = command.count - index - 1
             guard following > 0 else { break }
-            if command.argument(place, is: "STREAMS") {
+            if command.argument(index, is: "STREAMS") {
                 guard following % 2 == 0 else {
                     throw .invalid(
                         "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
                     )
                 }
-                keys = place + 1..<place + 1 + following / 2
+                keys = index + 1..<index + 1 + following / 2
                 return
-            } else if command.argument(place, is: "COUNT") {
-                let count = try command.int(place + 1)
+            } else if command.argument(index, is: "COUNT") {
+                let count = try command.int(index + 1)
                 limit = count > 0 ? count : .max
-            } else if command.argument(place, is: "BLOCK") {
+            } else if command.argument(index, is: "BLOCK") {
                 let count = try command.int(
-                    place + 1, atLeast: .min, or: "timeout is not an integer or out of range")
+                    index + 1, atLeast: .min, or: "timeout is not an integer or out of range")
                 guard count >= 0 else { throw .invalid("timeout is negative") }
                 timeout = ParsedCommand.timeout(milliseconds: Int64(count))
             } else {
@@ -53,18 +53,18 @@ struct StreamRead {
         var retry: [Bytes]?
         for key in keys {
             let stream = try StoredStream(command.bytes(key), in: evaluation.store)
-            let place = key + keys.count
-            if command.argument(place, is: "$") {
+            let index = key + keys.count
+            if command.argument(index, is: "$") {
                 if retry == nil { retry = (0..<command.count).map(command.bytes) }
-                retry?[place] = Bytes(stream.history.lastID.text.utf8)
+                retry?[index] = Bytes(stream.history.lastID.text.utf8)
                 continue
             }
-            guard !command.argument(place, is: ">") else {
+            guard !command.argument(index, is: ">") else {
                 throw .invalid(
                     "The > ID can be specified only when calling XREADGROUP using the GROUP <group>"
                         + " <consumer> option.")
             }
-            let start = try stream.count(below: StreamID(command.slice(place)), orEqual: true)
+            let start = try stream.count(below: StreamID(command.slice(index)), orEqual: true)
             if start < stream.count {
                 found.append((key, stream, (start..<stream.count).prefix(limit)))
             }

@@ -39,8 +39,8 @@ public struct BlockedClients<Waiter> {
             wait.keys.map { QueueID(key: .init(table, HashedBytes($0)), consumes: wait.consumes) })
         clients[ticket] = (waiter, ids)
         for id in ids {
-            let place = queues[id]?.place(of: ticket) ?? 0
-            queues[id, default: []].insert(ticket, at: place)
+            let index = queues[id]?.place(of: ticket) ?? 0
+            queues[id, default: []].insert(ticket, at: index)
         }
         return ticket
     }
@@ -49,8 +49,8 @@ public struct BlockedClients<Waiter> {
     public mutating func remove(_ ticket: Ticket) -> Waiter? {
         guard let client = clients.removeValue(forKey: ticket) else { return nil }
         for id in client.queues {
-            guard let place = queues[id]?.place(of: ticket) else { continue }
-            queues[id]!.remove(at: place)
+            guard let index = queues[id]?.place(of: ticket) else { continue }
+            queues[id]!.remove(at: index)
             if queues[id]!.isEmpty { queues[id] = nil }
         }
         return client.waiter

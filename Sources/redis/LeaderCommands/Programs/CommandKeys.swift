@@ -13,8 +13,8 @@ extension CommandSpec {
     }
 
     /// Includes the permission to read, if an option makes a write return the old value.
-    public func rights(onName number: Int, of command: ParsedCommand) -> TablePermissions {
-        rights(onName: number).union(alsoReads?(command) == true ? .read : [])
+    public func permissions(onName number: Int, of command: ParsedCommand) -> TablePermissions {
+        permissions(onName: number).union(alsoReads?(command) == true ? .read : [])
     }
 }
 

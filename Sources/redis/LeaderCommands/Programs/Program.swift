@@ -60,7 +60,7 @@ public struct Program: Sendable {
         if let rules {
             writer.write(list: rules) { writer, rule in
                 writer.write(rule.pattern.bytes)
-                writer.write(rule.rights.rawValue)
+                writer.write(rule.permissions.rawValue)
             }
         }
         writer.write(list: watched) { writer, watched in

@@ -16,7 +16,7 @@ public protocol ProgramHost: AnyObject {
     /// The cluster has format version 7.
     var allowsLargeFields: Bool { get }
     /// Set while writes must not add data.
-    var lackOfRoom: DatabaseError? { get }
+    var lackOfSpace: DatabaseError? { get }
     /// What was read so far may be outdated. The current command is discarded, and run again later.
     var isObstructed: Bool { get }
     /// Time since the evaluation of this program began.

@@ -144,7 +144,7 @@ public struct ProgramRunner {
         if replyBytes + scripts.messageBytes > Limits.programBytesMax {
             workspace.fail(Self.repliesTooLarge)
         }
-        if workspace.hasGrown, let lack = host.lackOfRoom {
+        if workspace.hasGrown, let lack = host.lackOfSpace {
             workspace.fail(DatabaseError(lack.code, lack.message))
         }
     }

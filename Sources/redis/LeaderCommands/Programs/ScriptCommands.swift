@@ -16,13 +16,13 @@ public enum ScriptCommands {
     ]
 
     public static let load = subcommand(
-        "load", arity: 3, .nothing, form: "script",
+        "load", arity: 3, .nothing, syntax: "script",
         summary: "store a script in the selected database; returns its digest")
     public static let exists = subcommand(
-        "exists", arity: -3, .nothing, form: "sha1 [sha1 ...]",
+        "exists", arity: -3, .nothing, syntax: "sha1 [sha1 ...]",
         summary: "return 1 for each script that SCRIPT LOAD has stored, otherwise 0")
     public static let flush = subcommand(
-        "flush", arity: -2, .everywhere(.write), form: "[ASYNC|SYNC]",
+        "flush", arity: -2, .everywhere(.write), syntax: "[ASYNC|SYNC]",
         summary: "delete the stored scripts of the selected database")
 
     /// Routers ask for the source of a stored script with this command. Clients cannot.
@@ -56,20 +56,20 @@ public enum ScriptCommands {
     }
 
     private static func evaluation(
-        _ name: String, _ first: String, _ rights: TablePermissions, summary: String
+        _ name: String, _ first: String, _ permissions: TablePermissions, summary: String
     ) -> CommandSpec {
         var spec = CommandSpec(
-            name: name, arity: -3, group: .scripting, access: .names(rights),
-            form: "\(first) numkeys [key [key ...]] [arg [arg ...]]", summary: summary)
+            name: name, arity: -3, group: .scripting, access: .names(permissions),
+            syntax: "\(first) numkeys [key [key ...]] [arg [arg ...]]", summary: summary)
         spec.findKeys = { (try? keys(of: $0)).map(Array.init) ?? [] }
         return spec
     }
 
     private static func subcommand(
-        _ name: String, arity: Int, _ access: CommandAccess, form: String, summary: String
+        _ name: String, arity: Int, _ access: CommandAccess, syntax: String, summary: String
     ) -> CommandSpec {
         CommandSpec(
-            name: "script|\(name)", arity: arity, group: .scripting, access: access, form: form,
+            name: "script|\(name)", arity: arity, group: .scripting, access: access, syntax: syntax,
             summary: summary)
     }
 }

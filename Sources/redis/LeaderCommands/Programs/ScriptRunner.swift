@@ -146,7 +146,9 @@ final class ScriptRunner {
                             + " its declared keys")
                 }
             }
-            if let refusal = refusal(spec.rights(onName: number, of: command), command[position]) {
+            if let refusal = refusal(
+                spec.permissions(onName: number, of: command), command[position])
+            {
                 return refusal
             }
         }

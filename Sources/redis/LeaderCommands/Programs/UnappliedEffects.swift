@@ -51,7 +51,7 @@ public struct UnappliedEffects {
     }
 
     /// For pages that no program can read before `entry` is applied.
-    public mutating func notePages(of table: TableID, in entry: LogIndex) {
+    public mutating func recordPages(of table: TableID, in entry: LogIndex) {
         otherPages[table] = entry
     }
 

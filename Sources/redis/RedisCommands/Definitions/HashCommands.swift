@@ -10,7 +10,7 @@ enum HashCommands {
         DataCommand(
             spec(
                 "hset", arity: -4, .write, perhaps: .create,
-                form: "table key value [key value ...]",
+                syntax: "table key value [key value ...]",
                 summary: "write records; returns how many are new"),
             .put(ifAbsent: false) { (command) throws(DatabaseError) in
                 PutRequest(pairs: try pairs(command, "hset"), needsExistence: true)
@@ -19,14 +19,14 @@ enum HashCommands {
         DataCommand(
             spec(
                 "hmset", arity: -4, .write, perhaps: .create,
-                form: "table key value [key value ...]", summary: "write records; returns OK"),
+                syntax: "table key value [key value ...]", summary: "write records; returns OK"),
             .put(ifAbsent: false) { (command) throws(DatabaseError) in
                 PutRequest(pairs: try pairs(command, "hmset"))
             },
             reply: .ok),
         DataCommand(
             spec(
-                "hsetnx", arity: 4, .write, perhaps: .create, form: "table key value",
+                "hsetnx", arity: 4, .write, perhaps: .create, syntax: "table key value",
                 summary: "write a record only if its key does not exist"),
             .put(ifAbsent: true) { (command) throws(DatabaseError) in
                 PutRequest(pairs: try pairs(command, "hsetnx"))
@@ -34,17 +34,17 @@ enum HashCommands {
             reply: .one(Replies.isApplied)),
         DataCommand(
             spec(
-                "hget", arity: 3, .read, form: "table key",
+                "hget", arity: 3, .read, syntax: "table key",
                 summary: "return the value of a key, or nil"),
             .get(.string, fields), reply: .one(Replies.value)),
         DataCommand(
             spec(
-                "hmget", arity: -3, .read, form: "table key [key ...]",
+                "hmget", arity: -3, .read, syntax: "table key [key ...]",
                 summary: "return the values of keys, nil for those that are missing"),
             .get(.string, fields), reply: .each(Replies.value)),
         DataCommand(
             spec(
-                "hdel", arity: -3, .write, form: "table key [key ...]",
+                "hdel", arity: -3, .write, syntax: "table key [key ...]",
                 summary: "delete records; returns how many existed"),
             .delete { (command) throws(DatabaseError) in
                 DeleteRequest(positions: try command.records())
@@ -52,12 +52,12 @@ enum HashCommands {
             reply: .count(existing: true)),
         DataCommand(
             spec(
-                "hexists", arity: 3, .read, form: "table key",
+                "hexists", arity: 3, .read, syntax: "table key",
                 summary: "return 1 if the record exists, otherwise 0"),
             .get(.metadata, fields), reply: .count(existing: true)),
         DataCommand(
             spec(
-                "hstrlen", arity: 3, .read, form: "table key",
+                "hstrlen", arity: 3, .read, syntax: "table key",
                 summary:
                     "return the length of a record's value in bytes, or 0 if the record does not exist"
             ),
@@ -68,7 +68,7 @@ enum HashCommands {
         DataCommand(
             spec(
                 "hincrby", arity: 4, [.read, .write], perhaps: .create, needsLoggedUpdates: true,
-                form: "table key increment",
+                syntax: "table key increment",
                 summary: "increment a record's integer value; returns the result"),
             .update(.modify) { (command) throws(DatabaseError) in
                 try UpdateRequest(
@@ -79,7 +79,7 @@ enum HashCommands {
             spec(
                 "hincrbyfloat", arity: 4, [.read, .write], perhaps: .create,
                 needsLoggedUpdates: true,
-                form: "table key decimal",
+                syntax: "table key decimal",
                 summary: "increment by a decimal number; returns the result"),
             .update(.modify) { (command) throws(DatabaseError) in
                 let increment = try DecimalNumber(increment: command[3], isField: true)
@@ -111,7 +111,7 @@ enum HashCommands {
             return ScanRequest(selection: .all, reply: reply)
         },
         scan(
-            "hscan", arity: -3, form: "table cursor [MATCH pattern] [COUNT n] [NOVALUES]",
+            "hscan", arity: -3, syntax: "table cursor [MATCH pattern] [COUNT n] [NOVALUES]",
             summary: "iterate over a table; returns one page of records and the next cursor"
         ) { (command) throws(DatabaseError) in
             try .page(command, cursorAt: 2, isOfKeys: false)
@@ -119,7 +119,7 @@ enum HashCommands {
     ]
 
     static let sample = scan(
-        "hrandfield", arity: -2, form: "table [count [WITHVALUES]]",
+        "hrandfield", arity: -2, syntax: "table [count [WITHVALUES]]",
         summary: "return random keys of a table; a negative count allows repeats"
     ) { (command) throws(DatabaseError) in
         guard command.count > 2 else {
@@ -158,22 +158,22 @@ enum HashCommands {
     }
 
     private static func scan(
-        _ name: String, arity: Int = 2, form: String = "table", summary: String,
+        _ name: String, arity: Int = 2, syntax: String = "table", summary: String,
         _ parse: @escaping ArgumentParser<ScanRequest>
     ) -> DataCommand {
         DataCommand(
-            spec(name, arity: arity, .read, isBarrier: true, form: form, summary: summary),
+            spec(name, arity: arity, .read, isBarrier: true, syntax: syntax, summary: summary),
             .scan(parse))
     }
 
     private static func spec(
-        _ name: String, arity: Int, _ rights: TablePermissions, perhaps: TablePermissions = [],
-        needsLoggedUpdates: Bool = false, isBarrier: Bool = false, form: String, summary: String
+        _ name: String, arity: Int, _ permissions: TablePermissions, perhaps: TablePermissions = [],
+        needsLoggedUpdates: Bool = false, isBarrier: Bool = false, syntax: String, summary: String
     ) -> CommandSpec {
         CommandSpec(
-            name: name, arity: arity, group: .hash, access: .names(rights, perhaps: perhaps),
+            name: name, arity: arity, group: .hash, access: .names(permissions, perhaps: perhaps),
             keyPosition: 1, needsLoggedUpdates: needsLoggedUpdates, isBarrier: isBarrier,
-            form: form,
+            syntax: syntax,
             summary: summary)
     }
 }

@@ -31,7 +31,7 @@ enum HashExpiryCommands {
                     arguments: try fields(command, at: 2),
                     update: ValueUpdate(.keep, .dropped, .ifWithDeadline))
             },
-            reply: .each { $1.integer(Int64($0.answer.persistReply)) }),
+            reply: .each { $1.integer(Int64($0.response.persistReply)) }),
         DataCommand(
             spec("hgetdel", arity: -5, [.read, .write], summary: "read records and delete them"),
             .update(.getAndDelete) { (command) throws(DatabaseError) in
@@ -43,14 +43,14 @@ enum HashExpiryCommands {
         DataCommand(
             spec(
                 "hgetex", arity: -5, [.read, .write],
-                form: "table [EX seconds] [PX milliseconds] [EXAT seconds] [PXAT milliseconds] "
+                syntax: "table [EX seconds] [PX milliseconds] [EXAT seconds] [PXAT milliseconds] "
                     + "[PERSIST] FIELDS count key [key ...]",
                 summary: "read records and change their TTL"),
             .update(.getAndModify, parseGet), reply: .each(Replies.value)),
         DataCommand(
             spec(
                 "hsetex", arity: -6, .write, perhaps: .create,
-                form: "table [FNX|FXX] [EX seconds] [PX milliseconds] [EXAT seconds] "
+                syntax: "table [FNX|FXX] [EX seconds] [PX milliseconds] [EXAT seconds] "
                     + "[PXAT milliseconds] [KEEPTTL] FIELDS count key value [key value ...]",
                 summary: "write records with a TTL; returns 0 if FNX or FXX failed, else 1"),
             .update(.modify, parseSet), reply: .one(Replies.isApplied)),
@@ -72,7 +72,7 @@ enum HashExpiryCommands {
         DataCommand(
             spec(
                 name, arity: -6, .write,
-                form: "table \(unit.argumentName) [NX|XX|GT|LT] FIELDS count key [key ...]",
+                syntax: "table \(unit.argumentName) [NX|XX|GT|LT] FIELDS count key [key ...]",
                 summary: summary),
             .update(.modify) { (command) throws(DatabaseError) in
                 let lifetime = try fieldLifetime(command, 2, unit, name)
@@ -83,7 +83,7 @@ enum HashExpiryCommands {
                         countError: "Parameter `numFields` should be greater than 0"),
                     update: ValueUpdate(.keep, lifetime, condition ?? []))
             },
-            reply: .each { $1.integer(Int64($0.answer.expireReply)) })
+            reply: .each { $1.integer(Int64($0.response.expireReply)) })
     }
 
     private static func ttl(_ name: String, _ unit: ExpiryUnit, summary: String) -> DataCommand {
@@ -96,28 +96,28 @@ enum HashExpiryCommands {
     }
 
     private static func spec(
-        _ name: String, arity: Int, _ rights: TablePermissions, perhaps: TablePermissions = [],
-        form: String = "table FIELDS count key [key ...]", summary: String
+        _ name: String, arity: Int, _ permissions: TablePermissions, perhaps: TablePermissions = [],
+        syntax: String = "table FIELDS count key [key ...]", summary: String
     ) -> CommandSpec {
         CommandSpec(
-            name: name, arity: arity, group: .hash, access: .names(rights, perhaps: perhaps),
-            keyPosition: 1, needsLoggedUpdates: true, form: form, summary: summary)
+            name: name, arity: arity, group: .hash, access: .names(permissions, perhaps: perhaps),
+            keyPosition: 1, needsLoggedUpdates: true, syntax: syntax, summary: summary)
     }
 
     // MARK: Arguments
 
     private static func parseGet(_ command: ParsedCommand) throws(DatabaseError) -> UpdateRequest {
         var lifetime = Lifetime.kept
-        var place = 2
-        if command.argument(place, is: "PERSIST") {
+        var index = 2
+        if command.argument(index, is: "PERSIST") {
             lifetime = .dropped
-            place += 1
-        } else if let unit = command.expiryUnit(place) {
-            lifetime = try fieldLifetime(command, place + 1, unit, "hgetex")
-            place += 2
+            index += 1
+        } else if let unit = command.expiryUnit(index) {
+            lifetime = try fieldLifetime(command, index + 1, unit, "hgetex")
+            index += 2
         }
         return UpdateRequest(
-            arguments: try fields(command, at: place),
+            arguments: try fields(command, at: index),
             update: ValueUpdate(.keep, lifetime, .answersValue))
     }
 
@@ -126,39 +126,39 @@ enum HashExpiryCommands {
         func refuse(_ message: String) -> DatabaseError { DatabaseError(.invalidRequest, message) }
         var lifetime: Lifetime?
         var conditions: UpdateOptions = []
-        var place = 2
-        while place < command.count, !command.argument(place, is: "FIELDS") {
-            let isAbsent = command.argument(place, is: "FNX")
-            if isAbsent || command.argument(place, is: "FXX") {
+        var index = 2
+        while index < command.count, !command.argument(index, is: "FIELDS") {
+            let isAbsent = command.argument(index, is: "FNX")
+            if isAbsent || command.argument(index, is: "FXX") {
                 guard conditions.isEmpty else {
                     throw refuse("Only one of FXX or FNX arguments can be specified")
                 }
                 conditions = isAbsent ? .ifAbsent : .ifPresent
-                place += 1
+                index += 1
                 continue
             }
-            let unit = command.expiryUnit(place)
-            guard unit != nil || command.argument(place, is: "KEEPTTL") else {
-                throw refuse("unknown argument: \(command.text(place).prefix(64))")
+            let unit = command.expiryUnit(index)
+            guard unit != nil || command.argument(index, is: "KEEPTTL") else {
+                throw refuse("unknown argument: \(command.text(index).prefix(64))")
             }
             guard lifetime == nil else {
                 throw refuse(
                     "Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified")
             }
             if let unit {
-                place += 1
-                guard place < command.count else { throw refuse("missing expire time") }
-                lifetime = try fieldLifetime(command, place, unit, "hsetex")
+                index += 1
+                guard index < command.count else { throw refuse("missing expire time") }
+                lifetime = try fieldLifetime(command, index, unit, "hsetex")
             } else {
                 lifetime = .kept
             }
-            place += 1
+            index += 1
         }
-        let start = place + 2
+        let start = index + 2
         guard start < command.count else {
             throw .wrongArity("hsetex")
         }
-        guard let count = Int64(canonical: command[place + 1]), count > 0 else {
+        guard let count = Int64(canonical: command[index + 1]), count > 0 else {
             throw refuse("invalid number of fields")
         }
         guard count <= Limits.commandFieldsMax, command.count - start == 2 * Int(count) else {
@@ -171,9 +171,9 @@ enum HashExpiryCommands {
     }
 
     private static func fieldLifetime(
-        _ command: ParsedCommand, _ place: Int, _ unit: ExpiryUnit, _ name: String
+        _ command: ParsedCommand, _ index: Int, _ unit: ExpiryUnit, _ name: String
     ) throws(DatabaseError) -> Lifetime {
-        let count = try command.canonicalInteger(place)
+        let count = try command.canonicalInteger(index)
         guard count >= 0 else {
             throw DatabaseError(.invalidRequest, "invalid expire time, must be >= 0")
         }
@@ -182,22 +182,22 @@ enum HashExpiryCommands {
 
     /// Parses `FIELDS count field ...` to the end, and returns the positions of the fields.
     private static func fields(
-        _ command: ParsedCommand, at place: Int,
+        _ command: ParsedCommand, at index: Int,
         countError: String = "Number of fields must be a positive integer"
     ) throws(DatabaseError) -> Range<Int> {
-        guard place + 1 < command.count, command.argument(place, is: "FIELDS") else {
+        guard index + 1 < command.count, command.argument(index, is: "FIELDS") else {
             throw DatabaseError(
                 .invalidRequest,
                 "Mandatory argument FIELDS is missing or not at the right position")
         }
-        guard let count = Int64(canonical: command[place + 1]), count > 0 else {
+        guard let count = Int64(canonical: command[index + 1]), count > 0 else {
             throw DatabaseError(.invalidRequest, countError)
         }
-        guard count == command.count - place - 2 else {
+        guard count == command.count - index - 2 else {
             throw DatabaseError(
                 .invalidRequest,
                 "The `numfields` parameter must match the number of arguments")
         }
-        return try command.list(from: place + 2)
+        return try command.list(from: index + 2)
     }
 }

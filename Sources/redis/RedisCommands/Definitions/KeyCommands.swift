@@ -39,7 +39,7 @@ enum KeyCommands {
                 request.skipsTables = true
                 return request
             },
-            reply: .one { $1.integer($0.answer.persistReply == 1 ? 1 : 0) }),
+            reply: .one { $1.integer($0.response.persistReply == 1 ? 1 : 0) }),
         ttl(
             "ttl", .seconds,
             summary:
@@ -58,7 +58,7 @@ enum KeyCommands {
         DataCommand(
             spec(
                 "copy", arity: -3, .pair(.read, .write), last: 2, isBarrier: true,
-                form: "source destination [DB index] [REPLACE]",
+                syntax: "source destination [DB index] [REPLACE]",
                 summary: "copy a value to another key"),
             .copy(parseCopy), reply: .one(Replies.isApplied)),
     ]
@@ -66,7 +66,7 @@ enum KeyCommands {
     private static let delete = DataCommand(
         spec(
             "del", arity: -2, .names(.write, perhaps: .drop), last: -1, needsLoggedUpdates: false,
-            form: "key [key ...]",
+            syntax: "key [key ...]",
             summary: "delete keys, and drop tables with all their records; returns how many existed"
         ),
         .delete { (command) throws(DatabaseError) in
@@ -78,7 +78,7 @@ enum KeyCommands {
         DataCommand(
             spec(
                 name, arity: -2, .names(.read), last: -1, needsLoggedUpdates: false,
-                form: "key [key ...]", summary: summary),
+                syntax: "key [key ...]", summary: summary),
             .get(.metadata, GetRequest.keys), reply: .count(existing: true))
     }
 
@@ -91,20 +91,20 @@ enum KeyCommands {
     private static func expire(_ name: String, _ unit: ExpiryUnit, summary: String) -> DataCommand {
         DataCommand(
             spec(
-                name, arity: -3, .names(.write), form: "key \(unit.argumentName) [NX|XX|GT|LT]",
+                name, arity: -3, .names(.write), syntax: "key \(unit.argumentName) [NX|XX|GT|LT]",
                 summary: summary),
             .updateKey { (command) throws(DatabaseError) in try parseExpire(command, unit, name) },
-            reply: .one { $1.integer($0.answer.expireReply > 0 ? 1 : 0) })
+            reply: .one { $1.integer($0.response.expireReply > 0 ? 1 : 0) })
     }
 
     private static func parseExpire(
         _ command: ParsedCommand, _ unit: ExpiryUnit, _ name: String
     ) throws(DatabaseError) -> ValueUpdate {
         var conditions: UpdateOptions = []
-        for place in 3..<command.count {
-            guard let condition = command.expiryCondition(place) else {
+        for index in 3..<command.count {
+            guard let condition = command.expiryCondition(index) else {
                 throw DatabaseError(
-                    .invalidRequest, "Unsupported option \(command.text(place).prefix(64))")
+                    .invalidRequest, "Unsupported option \(command.text(index).prefix(64))")
             }
             conditions.insert(condition)
         }
@@ -128,7 +128,7 @@ enum KeyCommands {
         DataCommand(
             spec(
                 name, arity: 3, .pair([.read, .write], .write), last: 2, isBarrier: true,
-                form: "key newkey", summary: summary),
+                syntax: "key newkey", summary: summary),
             .copy { (command) throws(DatabaseError) in
                 try command.checkSizes()
                 return CopyRequest(removesSource: true, replacesDestination: replaces)
@@ -139,14 +139,14 @@ enum KeyCommands {
     private static func parseCopy(_ command: ParsedCommand) throws(DatabaseError) -> CopyRequest {
         var replaces = false
         var database: DatabaseID?
-        var place = 3
-        while place < command.count {
-            if command.argument(place, is: "REPLACE") {
+        var index = 3
+        while index < command.count {
+            if command.argument(index, is: "REPLACE") {
                 replaces = true
-                place += 1
-            } else if command.argument(place, is: "DB"), place + 1 < command.count {
-                database = try command.database(place + 1)
-                place += 2
+                index += 1
+            } else if command.argument(index, is: "DB"), index + 1 < command.count {
+                database = try command.database(index + 1)
+                index += 2
             } else {
                 throw .syntax
             }
@@ -160,12 +160,12 @@ enum KeyCommands {
 
     private static func spec(
         _ name: String, arity: Int, _ access: CommandAccess, last: Int? = nil,
-        needsLoggedUpdates: Bool = true, isBarrier: Bool = false, form: String = "key",
+        needsLoggedUpdates: Bool = true, isBarrier: Bool = false, syntax: String = "key",
         summary: String
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .generic, access: access, keyPosition: 1,
             lastKeyPosition: last, needsLoggedUpdates: needsLoggedUpdates, isBarrier: isBarrier,
-            form: form, summary: summary)
+            syntax: syntax, summary: summary)
     }
 }

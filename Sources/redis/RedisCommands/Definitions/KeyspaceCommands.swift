@@ -7,14 +7,14 @@ enum KeyspaceCommands {
     static let all: [DataCommand] = [
         DataCommand(
             spec(
-                "scan", arity: -2, form: "cursor [MATCH pattern] [COUNT n] [TYPE type]",
+                "scan", arity: -2, syntax: "cursor [MATCH pattern] [COUNT n] [TYPE type]",
                 summary: "iterate over key and table names; returns one page and the next cursor"),
             .scan { (command) throws(DatabaseError) in
                 try .page(command, cursorAt: 1, isOfKeys: true)
             }),
         DataCommand(
             spec(
-                "keys", arity: 2, form: "pattern",
+                "keys", arity: 2, syntax: "pattern",
                 summary: "list the names of keys and tables that match a pattern"),
             .scan { (command) throws(DatabaseError) in
                 let pattern = try GlobPattern(validating: command.bytes(1))
@@ -33,11 +33,12 @@ enum KeyspaceCommands {
     ]
 
     private static func spec(
-        _ name: String, arity: Int, group: CommandGroup = .generic, form: String = "",
+        _ name: String, arity: Int, group: CommandGroup = .generic, syntax: String = "",
         summary: String
     ) -> CommandSpec {
         CommandSpec(
-            name: name, arity: arity, group: group, access: .allNames, isBarrier: true, form: form,
+            name: name, arity: arity, group: group, access: .allNames, isBarrier: true,
+            syntax: syntax,
             summary: summary)
     }
 }

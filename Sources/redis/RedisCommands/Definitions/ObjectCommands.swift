@@ -34,7 +34,7 @@ public enum ObjectCommands {
         DataCommand(
             CommandSpec(
                 name: "object|\(name)", arity: 3, group: .generic, access: .names(.read),
-                keyPosition: 2, form: "key", summary: summary),
+                keyPosition: 2, syntax: "key", summary: summary),
             .get(projection, GetRequest.subcommandKey),
             reply: .one { result, writer in
                 if let value = result.stored { reply(value, &writer) } else { writer.null() }

@@ -13,7 +13,7 @@ public enum RecordCommands {
 
     private static let put = DataCommand(
         spec(
-            "kv.put", arity: -4, .names(.write, perhaps: .create), form: putForm,
+            "kv.put", arity: -4, .names(.write, perhaps: .create), syntax: putForm,
             summary: "write a record (with IF, as a compare-and-set); returns its sequencer"
                 + " (version), and with ACKS the acknowledgement level"),
         .put(ifAbsent: false, parsePut),
@@ -31,18 +31,18 @@ public enum RecordCommands {
 
     private static func parsePut(_ command: ParsedCommand) throws(DatabaseError) -> PutRequest {
         var options = RecordWriteOptions()
-        for place in stride(from: 4, to: command.count, by: 2) {
-            guard place + 1 < command.count else { throw putUsage }
-            if options.expected == nil, command.argument(place, is: "IF") {
+        for index in stride(from: 4, to: command.count, by: 2) {
+            guard index + 1 < command.count else { throw putUsage }
+            if options.expected == nil, command.argument(index, is: "IF") {
                 options.expected =
-                    command.argument(place + 1, is: "ABSENT")
-                    ? .zero : try sequencer(command, place + 1)
-            } else if options.acks == nil, command.argument(place, is: "ACKS"),
-                let acks = WriteAcks(name: command.text(place + 1))
+                    command.argument(index + 1, is: "ABSENT")
+                    ? .zero : try sequencer(command, index + 1)
+            } else if options.acks == nil, command.argument(index, is: "ACKS"),
+                let acks = WriteAcks(name: command.text(index + 1))
             {
                 options.acks = acks
-            } else if options.context == nil, command.argument(place, is: "CONTEXT") {
-                options.context = try context(command, place + 1)
+            } else if options.context == nil, command.argument(index, is: "CONTEXT") {
+                options.context = try context(command, index + 1)
             } else {
                 throw putUsage
             }
@@ -55,7 +55,7 @@ public enum RecordCommands {
 
     private static let get = DataCommand(
         spec(
-            "kv.get", arity: -3, .names(.read), form: "table key [QUORUM] [STALE age]",
+            "kv.get", arity: -3, .names(.read), syntax: "table key [QUORUM] [STALE age]",
             summary:
                 "return a record's value and sequencer, or nil; STALE reads any replica and adds its staleness in ms"
         ),
@@ -116,7 +116,7 @@ public enum RecordCommands {
 
     private static let delete = DataCommand(
         spec(
-            "kv.del", arity: -3, .names(.write), form: deleteForm,
+            "kv.del", arity: -3, .names(.write), syntax: deleteForm,
             summary: "delete a record; returns 1 if it existed"),
         .delete { (command) throws(DatabaseError) in
             var request = DeleteRequest(positions: 2..<3)
@@ -140,7 +140,7 @@ public enum RecordCommands {
     static let list = DataCommand(
         spec(
             "kv.list", arity: -2, .names(.read), isBarrier: true,
-            form: "table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]",
+            syntax: "table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]",
             summary:
                 "scan a key range in order; returns the next cursor (nil at the end), then the key,"
                 + " value and sequencer (version) of each record"),
@@ -167,12 +167,13 @@ public enum RecordCommands {
     // MARK: Shared
 
     private static func spec(
-        _ name: String, arity: Int, _ access: CommandAccess, isBarrier: Bool = false, form: String,
+        _ name: String, arity: Int, _ access: CommandAccess, isBarrier: Bool = false,
+        syntax: String,
         summary: String
     ) -> CommandSpec {
         CommandSpec(
             name: name, arity: arity, group: .rangekeeper, access: access, keyPosition: 1,
-            isBarrier: isBarrier, form: form, summary: summary)
+            isBarrier: isBarrier, syntax: syntax, summary: summary)
     }
 
     private static func usage(_ text: String) -> DatabaseError {
@@ -216,27 +217,27 @@ extension ScanRange {
     fileprivate init(_ command: ParsedCommand) throws(DatabaseError) {
         func invalid(_ message: String) -> DatabaseError { DatabaseError(.invalidRequest, message) }
         self.init()
-        var place = 2
-        while place < command.count {
-            if command.argument(place, is: "QUORUM") {
+        var index = 2
+        while index < command.count {
+            if command.argument(index, is: "QUORUM") {
                 isQuorum = true
-                place += 1
+                index += 1
                 continue
             }
-            guard place + 1 < command.count else { throw .syntax }
-            if command.argument(place, is: "FROM") {
+            guard index + 1 < command.count else { throw .syntax }
+            if command.argument(index, is: "FROM") {
                 // A cursor takes precedence.
-                if !isFromExclusive { from = command.bytes(place + 1) }
-            } else if command.argument(place, is: "TO") {
-                to = command.bytes(place + 1)
-            } else if command.argument(place, is: "LIMIT") {
-                guard let given = command.integer(place + 1),
+                if !isFromExclusive { from = command.bytes(index + 1) }
+            } else if command.argument(index, is: "TO") {
+                to = command.bytes(index + 1)
+            } else if command.argument(index, is: "LIMIT") {
+                guard let given = command.integer(index + 1),
                     (1...Int64(Limits.listPageMax)).contains(given)
                 else { throw invalid("LIMIT must be a number from 1 to \(Limits.listPageMax)") }
                 limit = Int(given)
-            } else if command.argument(place, is: "CURSOR") {
-                if command[place + 1].count > 0 {
-                    guard let key = KeyCursor.key(of: command[place + 1]) else {
+            } else if command.argument(index, is: "CURSOR") {
+                if command[index + 1].count > 0 {
+                    guard let key = KeyCursor.key(of: command[index + 1]) else {
                         throw invalid("invalid cursor: use the one returned with the previous page")
                     }
                     from = key
@@ -247,7 +248,7 @@ extension ScanRange {
                     "syntax error; usage: KV.LIST table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]"
                 )
             }
-            place += 2
+            index += 2
         }
         guard max(from.count, to?.count ?? 0) <= Limits.keyBytesMax else {
             throw DatabaseError(

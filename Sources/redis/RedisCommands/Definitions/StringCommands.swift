@@ -10,12 +10,12 @@ enum StringCommands {
         get,
         DataCommand(
             spec(
-                "mget", arity: -2, .read, last: -1, form: "key [key ...]",
+                "mget", arity: -2, .read, last: -1, syntax: "key [key ...]",
                 summary: "return the values of several keys, with nil for each missing key"),
             .get(.stringOrMissing, GetRequest.keys), reply: .each(Replies.value)),
         DataCommand(
             spec(
-                "strlen", arity: 2, .read, form: "key",
+                "strlen", arity: 2, .read, syntax: "key",
                 summary:
                     "return the length of a key's value in bytes, or 0 if the key does not exist"),
             .get(.string, GetRequest.keys), reply: .one(Replies.length)),
@@ -26,7 +26,7 @@ enum StringCommands {
         setWithTTL("psetex", .milliseconds),
         DataCommand(
             spec(
-                "setnx", arity: 3, .write, form: "key value",
+                "setnx", arity: 3, .write, syntax: "key value",
                 summary: "set the value of a key only if the key does not exist"),
             .updateKey { ValueUpdate(.set($0[2]), nil, .ifAbsent) }, reply: .one(Replies.isApplied)),
         setMany("mset", ifAbsent: false, summary: "set the values of several keys", reply: .ok),
@@ -38,7 +38,7 @@ enum StringCommands {
         DataCommand(
             spec(
                 "getex", arity: -2, [.read, .write],
-                form:
+                syntax:
                     "key [EX seconds] [PX milliseconds] [EXAT seconds] [PXAT milliseconds] [PERSIST]",
                 summary: "read a value and change its TTL"),
             .updateKey(.getAndModify) { (command) throws(DatabaseError) in
@@ -49,18 +49,18 @@ enum StringCommands {
             variants: [DataCommand.Variant(command: get) { $0.count == 2 }]),
         DataCommand(
             spec(
-                "getdel", arity: 2, [.read, .write], form: "key",
+                "getdel", arity: 2, [.read, .write], syntax: "key",
                 summary: "read a value and delete it"),
             .updateKey(.getAndDelete) { _ in ValueUpdate(.remove, nil, .answersValue) },
             reply: .one(Replies.value)),
         DataCommand(
             spec(
-                "append", arity: 3, .write, form: "key value",
+                "append", arity: 3, .write, syntax: "key value",
                 summary: "append to the value; returns its new length"),
             .updateKey { ValueUpdate(.append($0[2])) }, reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "setrange", arity: 4, .write, form: "key offset value",
+                "setrange", arity: 4, .write, syntax: "key offset value",
                 summary: "overwrite a part of the value; returns its new length"),
             .updateKey { (command) throws(DatabaseError) in
                 let offset = try command.canonicalInteger(2)
@@ -73,17 +73,17 @@ enum StringCommands {
             reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "incr", arity: 2, [.read, .write], form: "key",
+                "incr", arity: 2, [.read, .write], syntax: "key",
                 summary: "increment by 1; returns the result"),
             .updateKey { _ in ValueUpdate(.add(1)) }, reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "decr", arity: 2, [.read, .write], form: "key",
+                "decr", arity: 2, [.read, .write], syntax: "key",
                 summary: "decrement by 1; returns the result"),
             .updateKey { _ in ValueUpdate(.add(-1)) }, reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "incrby", arity: 3, [.read, .write], form: "key increment",
+                "incrby", arity: 3, [.read, .write], syntax: "key increment",
                 summary: "increment by an integer; returns the result"),
             .updateKey { (command) throws(DatabaseError) in
                 ValueUpdate(.add(try command.canonicalInteger(2)))
@@ -91,7 +91,7 @@ enum StringCommands {
             reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "decrby", arity: 3, [.read, .write], form: "key decrement",
+                "decrby", arity: 3, [.read, .write], syntax: "key decrement",
                 summary: "decrement by an integer; returns the result"),
             .updateKey { (command) throws(DatabaseError) in
                 let number = try command.canonicalInteger(2)
@@ -103,7 +103,7 @@ enum StringCommands {
             reply: .one(Replies.number)),
         DataCommand(
             spec(
-                "incrbyfloat", arity: 3, [.read, .write], form: "key decimal",
+                "incrbyfloat", arity: 3, [.read, .write], syntax: "key decimal",
                 summary: "increment by a decimal number; returns the result"),
             .updateKey { (command) throws(DatabaseError) in
                 ValueUpdate(.addDecimal(try DecimalNumber(increment: command[2], isField: false)))
@@ -113,13 +113,13 @@ enum StringCommands {
 
     private static let get = DataCommand(
         spec(
-            "get", arity: 2, .read, form: "key",
+            "get", arity: 2, .read, syntax: "key",
             summary: "return the value of a key, or nil if it does not exist"),
         .get(.string, GetRequest.keys), reply: .one(Replies.value))
 
     private static let getRange = DataCommand(
         spec(
-            "getrange", arity: 4, .read, form: "key first last",
+            "getrange", arity: 4, .read, syntax: "key first last",
             summary: "return a substring of the value; negative offsets count from its end"),
         .get(.string) { (command) throws(DatabaseError) in
             _ = try ByteRange(command)
@@ -139,7 +139,7 @@ enum StringCommands {
 
     private static let getSet = DataCommand(
         spec(
-            "getset", arity: 3, [.read, .write], form: "key value",
+            "getset", arity: 3, [.read, .write], syntax: "key value",
             summary: "write a value; returns the previous one"),
         .updateKey(.getAndModify) { ValueUpdate(.set($0[2]), nil, .answersValue) },
         reply: .one(Replies.value))
@@ -148,7 +148,7 @@ enum StringCommands {
         CommandSpec(
             name: "set", arity: -3, group: .string, access: .names(.write, perhaps: .read),
             keyPosition: 1, needsLoggedUpdates: true,
-            form: "key value [NX|XX] [GET] [EX seconds] [PX milliseconds] [EXAT seconds] "
+            syntax: "key value [NX|XX] [GET] [EX seconds] [PX milliseconds] [EXAT seconds] "
                 + "[PXAT milliseconds] [KEEPTTL]",
             summary: "set the value of a key; returns nil if the NX or XX condition is not met",
             readOption: "GET"),
@@ -178,7 +178,7 @@ enum StringCommands {
     private static func setWithTTL(_ name: String, _ unit: ExpiryUnit) -> DataCommand {
         DataCommand(
             spec(
-                name, arity: 4, .write, form: "key \(unit.argumentName) value",
+                name, arity: 4, .write, syntax: "key \(unit.argumentName) value",
                 summary: "set the value of a key with a TTL"),
             .updateKey { (command) throws(DatabaseError) in
                 let ttl = try unit.lifetime(command.canonicalInteger(2), least: 1, command: name)
@@ -193,7 +193,7 @@ enum StringCommands {
         DataCommand(
             spec(
                 name, arity: -3, .write, last: -1, step: 2, isBarrier: ifAbsent,
-                form: "key value [key value ...]", summary: summary),
+                syntax: "key value [key value ...]", summary: summary),
             .put(ifAbsent: ifAbsent) { (command) throws(DatabaseError) in
                 guard command.count % 2 == 1 else { throw .wrongArity(name) }
                 return PutRequest(pairs: try command.list(from: 1, hasValues: true))
@@ -202,13 +202,14 @@ enum StringCommands {
     }
 
     private static func spec(
-        _ name: String, arity: Int, _ rights: TablePermissions, last: Int? = nil, step: Int = 1,
-        isBarrier: Bool = false, form: String, summary: String
+        _ name: String, arity: Int, _ permissions: TablePermissions, last: Int? = nil,
+        step: Int = 1,
+        isBarrier: Bool = false, syntax: String, summary: String
     ) -> CommandSpec {
         CommandSpec(
-            name: name, arity: arity, group: .string, access: .names(rights), keyPosition: 1,
+            name: name, arity: arity, group: .string, access: .names(permissions), keyPosition: 1,
             lastKeyPosition: last, keyStep: step, needsLoggedUpdates: true, isBarrier: isBarrier,
-            form: form, summary: summary)
+            syntax: syntax, summary: summary)
     }
 
     // MARK: Options of SET and GETEX
@@ -219,14 +220,14 @@ enum StringCommands {
         var fixed: Lifetime?
         var unit: ExpiryUnit?
         /// The position of the number to which `unit` applies.
-        var place = 0
+        var index = 0
 
         func lifetime(
             _ command: ParsedCommand, _ name: String
         ) throws(DatabaseError) -> Lifetime? {
             guard let unit else { return fixed }
             return try unit.lifetime(
-                try command.canonicalInteger(place), least: 1, command: name)
+                try command.canonicalInteger(index), least: 1, command: name)
         }
     }
 
@@ -234,30 +235,30 @@ enum StringCommands {
         _ command: ParsedCommand, from start: Int, isSet: Bool
     ) throws(DatabaseError) -> Options {
         var options = Options()
-        var place = start
-        while place < command.count {
-            if isSet, command.argument(place, is: "NX"), !options.conditions.contains(.ifPresent) {
+        var index = start
+        while index < command.count {
+            if isSet, command.argument(index, is: "NX"), !options.conditions.contains(.ifPresent) {
                 options.conditions.insert(.ifAbsent)
-            } else if isSet, command.argument(place, is: "XX"),
+            } else if isSet, command.argument(index, is: "XX"),
                 !options.conditions.contains(.ifAbsent)
             {
                 options.conditions.insert(.ifPresent)
-            } else if isSet, command.argument(place, is: "GET") {
+            } else if isSet, command.argument(index, is: "GET") {
                 options.conditions.insert(.answersValue)
-            } else if options.unit == nil, isSet, command.argument(place, is: "KEEPTTL") {
+            } else if options.unit == nil, isSet, command.argument(index, is: "KEEPTTL") {
                 options.fixed = .kept
-            } else if options.unit == nil, !isSet, command.argument(place, is: "PERSIST") {
+            } else if options.unit == nil, !isSet, command.argument(index, is: "PERSIST") {
                 options.fixed = .dropped
-            } else if options.fixed == nil, place + 1 < command.count,
-                let unit = command.expiryUnit(place), options.unit == nil || options.unit == unit
+            } else if options.fixed == nil, index + 1 < command.count,
+                let unit = command.expiryUnit(index), options.unit == nil || options.unit == unit
             {
                 options.unit = unit
-                place += 1
-                options.place = place
+                index += 1
+                options.index = index
             } else {
                 throw .syntax
             }
-            place += 1
+            index += 1
         }
         return options
     }

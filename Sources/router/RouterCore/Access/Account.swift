@@ -8,7 +8,7 @@ final class Account: Sendable {
     let name: String
     let role: OperatorRole?
     let rules: [AccessRule]
-    let rights: CompiledPermissions
+    let permissions: CompiledPermissions
     /// The verifiers of the user's current passwords.
     let verifiers: [Bytes]
     /// It is one of the cluster's users, rather than the implicit default user.
@@ -20,17 +20,17 @@ final class Account: Sendable {
         name = user.name
         role = user.role
         rules = user.rules
-        rights = CompiledPermissions(rules)
+        permissions = CompiledPermissions(rules)
         verifiers = user.passwords
         isUser = true
-        isFree = rights.everywhere == .all
+        isFree = permissions.everywhere == .all
     }
 
     init(free name: String) {
         self.name = name
         role = .admin
         rules = [AccessRule(GlobPattern(Bytes("*".utf8)), .all)]
-        rights = CompiledPermissions(rules)
+        permissions = CompiledPermissions(rules)
         verifiers = []
         isUser = false
         isFree = true

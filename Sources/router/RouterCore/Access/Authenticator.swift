@@ -80,8 +80,8 @@ final class Authenticator {
             let name = table.database == nil ? Bytes(table.name.utf8) : Bytes(key)
             let wanted: TablePermissions = isWrite ? .write : .read
             // The router also reads keys for its own purposes, which never needed a permission.
-            return former.rights.cover(wanted, on: name)
-                && current?.rights.cover(wanted, on: name) != true
+            return former.permissions.cover(wanted, on: name)
+                && current?.permissions.cover(wanted, on: name) != true
         }
         programs.reauthorize()
     }
@@ -175,7 +175,7 @@ final class Authenticator {
             password, secret, user: name, host: connection.address.host,
             PasswordCheck.Asker(
                 isWaiting: { [weak self] in self?.pipeline.isWaiting(for: destination) ?? false },
-                answer: end))
+                response: end))
         switch verdict {
         case .accepted(let match): end(match)
         case .pending: pipeline.beginBarrier()

@@ -38,7 +38,7 @@ public enum PasswordCheck {
     public struct Asker {
         public var isWaiting: () -> Bool
         /// `match`: the entry of the secret that the password matched; nil if it is wrong.
-        public var answer: (_ match: Bytes?) -> Void
+        public var response: (_ match: Bytes?) -> Void
     }
 
     public enum Verdict: Equatable, Sendable {

@@ -95,23 +95,23 @@ final class ExchangeExecutor {
         }
     }
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+    func receive(_ destination: Destination, _ response: OperationResponse) {
         do throws(DatabaseError) {
             switch destination.part {
-            case Self.writePart: try didWrite(answer)
-            case Self.confirmationPart: try didConfirm(answer)
-            default: try didRead(Int(destination.part), answer)
+            case Self.writePart: try didWrite(response)
+            case Self.confirmationPart: try didConfirm(response)
+            default: try didRead(Int(destination.part), response)
             }
         } catch {
             fail(error)
         }
     }
 
-    private func didRead(_ part: Int, _ answer: OperationAnswer) throws(DatabaseError) {
-        if let error = answer.databaseError { throw error }
-        if answer.isFound {
-            self.running!.sequencers[part] = answer.sequencer
-            if part == 0 { self.running!.source = Bytes(answer.payload) }
+    private func didRead(_ part: Int, _ response: OperationResponse) throws(DatabaseError) {
+        if let error = response.databaseError { throw error }
+        if response.isFound {
+            self.running!.sequencers[part] = response.sequencer
+            if part == 0 { self.running!.source = Bytes(response.payload) }
         }
         self.running!.pendingReads -= 1
         guard let running = self.running, running.pendingReads == 0 else { return }
@@ -142,7 +142,7 @@ final class ExchangeExecutor {
                 return request.removesSource ? fail(.noSuchKey) : end(isApplied: false)
             }
             running.source.withUnsafeBytes { record in
-                guard let value = try? OperationAnswer.found(record).storedValue() else {
+                guard let value = try? OperationResponse.found(record).storedValue() else {
                     return fail(
                         DatabaseError(.malformed, "corrupt record: cannot decode the stored value"))
                 }
@@ -205,23 +205,23 @@ final class ExchangeExecutor {
         plans.submit(plan, destination)
     }
 
-    private func didConfirm(_ answer: OperationAnswer) throws(DatabaseError) {
-        if answer.error == .staleEpoch { return pipeline.startOver() }
-        if let error = answer.databaseError { throw error }
-        guard try answer.parts().allSatisfy(\.isFound) else { return pipeline.startOver() }
+    private func didConfirm(_ response: OperationResponse) throws(DatabaseError) {
+        if response.error == .staleEpoch { return pipeline.startOver() }
+        if let error = response.databaseError { throw error }
+        guard try response.parts().allSatisfy(\.isFound) else { return pipeline.startOver() }
         end(isApplied: false)
     }
 
-    private func didWrite(_ answer: OperationAnswer) throws(DatabaseError) {
-        if answer.error == .staleEpoch || answer.error == .conditionFailed {
+    private func didWrite(_ response: OperationResponse) throws(DatabaseError) {
+        if response.error == .staleEpoch || response.error == .conditionFailed {
             return pipeline.startOver()
         }
         let id = pipeline.commandID(running!.slot)
-        if let error = router.clientError(of: id, answer) { throw error }
+        if let error = router.clientError(of: id, response) { throw error }
         if case .copy(let request) = running!.goal, !request.removesSource {
-            return end(isApplied: try answer.updateAnswer().answer.isMet)
+            return end(isApplied: try response.updateResponse().answer.isMet)
         }
-        for part in try answer.parts() {
+        for part in try response.parts() {
             if let error = router.clientError(of: id, part) { throw error }
         }
         end(isApplied: true)

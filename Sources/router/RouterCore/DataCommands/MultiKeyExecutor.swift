@@ -47,7 +47,7 @@ final class MultiKeyExecutor {
     /// False: the caller has to send one operation per key.
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) -> Bool {
         guard id.traits.isMultiKey, command.count > 1 + id.definition.spec.keyStep,
-            !transaction.isPlanning, router.level >= .multiKeyOperations
+            !transaction.isPlanning, router.formatVersion >= .multiKeyOperations
         else { return false }
         let isRead = id.traits.readsManyKeys
         let keys = command.keyPositions(id).map { stableHash(command[$0]) }
@@ -150,7 +150,7 @@ final class MultiKeyExecutor {
         // Within EXEC, a table that the map lacks makes the transaction start again.
         let flags: OperationFlags =
             transaction.isPlanning && command.count > 3
-                && router.level >= .multiKeyOperations
+                && router.formatVersion >= .multiKeyOperations
             ? .abortsOnError : []
         for (part, position) in command.keyPositions(id).enumerated() {
             sender.submit(
@@ -163,10 +163,11 @@ final class MultiKeyExecutor {
     // MARK: Responses
 
     func receive(
-        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+        _ destination: Destination, _ response: OperationResponse,
+        to receiver: some ResponseReceiver
     ) {
         let slot = destination.slot
-        if let error = answer.databaseError {
+        if let error = response.databaseError {
             if let table = error.table, router.core.claimant(table) == .unknown {
                 return router.ask(about: table) { [weak self] failure in
                     self?.pipeline.respond(destination, failure ?? error)
@@ -175,12 +176,13 @@ final class MultiKeyExecutor {
             queue.receive(.failure(error), for: slot)
         } else if pipeline.commandID(slot).traits.projection?.hasValue == true,
             // Per key, because the session estimates the size of future values from it.
-            !pipeline.admitsValue(of: answer.payload.count / Int(pipeline.replies[slot].remaining))
+            !pipeline.admitsValue(
+                of: response.payload.count / Int(pipeline.replies[slot].remaining))
         {
             queue.receive(.failure(.outputBufferFull), for: slot)
         } else {
-            byteCount += answer.payload.count
-            queue.receive(.success(Bytes(answer.payload)), for: slot)
+            byteCount += response.payload.count
+            queue.receive(.success(Bytes(response.payload)), for: slot)
         }
         drain(to: receiver)
     }
@@ -255,7 +257,7 @@ final class MultiKeyExecutor {
         _ payload: UnsafeRawBufferPointer, of queued: MultiKeyQueue.Command,
         to receiver: some ResponseReceiver
     ) {
-        guard let parts = try? OperationAnswer.found(payload).parts(),
+        guard let parts = try? OperationResponse.found(payload).parts(),
             parts.count == pipeline.replies[queued.slot].remaining
         else {
             return fail(
@@ -265,8 +267,8 @@ final class MultiKeyExecutor {
                     "protocol error: the node's response does not cover every requested key"))
         }
         queue.removeFirst()
-        for (part, answer) in parts.enumerated() {
-            receiver.receive(pipeline.destination(queued.slot, UInt32(part)), answer)
+        for (part, response) in parts.enumerated() {
+            receiver.receive(pipeline.destination(queued.slot, UInt32(part)), response)
         }
     }
 

@@ -59,7 +59,7 @@ final class RecordExecutor {
         }
         // A read from the leader or a quorum satisfies any bound, and transactions always go to the leader.
         guard let bound = request.stalenessMax, router.knowsRequestLevels,
-            !transaction.isPlanning, route.isLed
+            !transaction.isPlanning, route.isRaftGroup
         else {
             return sender.submit(
                 .get, request.isQuorum ? .quorumRead : [], nil, route, command[2], .noBytes,
@@ -87,7 +87,7 @@ final class RecordExecutor {
             }
             // Before format version 6 a conversion changes the sequencer that the client has read.
             if let expected = options.expected, expected != .zero, tableWaiter.isKnownHash(command),
-                router.level < .hashConversion
+                router.formatVersion < .hashConversion
             {
                 return try inlineHashes.changeRecord(
                     .set(command[3]), if: expected, acks: acks, command, id)
@@ -101,7 +101,7 @@ final class RecordExecutor {
             return try replace(context, with: command[3], route, command, id)
         }
         if let acks {
-            guard route.isLed else { throw .needsLeader("ACKS") }
+            guard route.isRaftGroup else { throw .needsLeader("ACKS") }
             route.acks = acks
         }
         let destination = try collector.open(command, id)
@@ -152,7 +152,7 @@ final class RecordExecutor {
             throw .contextNotSupported
         }
         // In a table, an earlier command of the transaction on another field leaves this condition intact.
-        if isPlanning, let expected, expected != .zero, router.level >= .multiKeyOperations,
+        if isPlanning, let expected, expected != .zero, router.formatVersion >= .multiKeyOperations,
             Limits.isValidTableName(command[1]),
             transaction.tryConversion(of: command.bytes(1))
         {
@@ -162,7 +162,7 @@ final class RecordExecutor {
         let isInPlace =
             isPlanning
             ? pipeline.isMapConfirmed
-            : expected != nil && pipeline.isHashFound && router.level < .hashConversion
+            : expected != nil && pipeline.isHashFound && router.formatVersion < .hashConversion
         if isInPlace, keyspace.keyRoute(command[1]) != nil {
             return try inlineHashes.changeRecord(.remove, if: expected, command, id)
         }

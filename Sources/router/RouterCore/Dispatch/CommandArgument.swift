@@ -8,7 +8,7 @@ struct CommandArgument: Equatable {
         case string, integer, double, pattern, oneof, block
         case pureToken = "pure-token"
 
-        /// Infers the kind from an argument's name in a `CommandSpec.form`.
+        /// Infers the kind from an argument's name in a `CommandSpec.syntax`.
         fileprivate init(named name: String) {
             self =
                 switch name {
@@ -32,9 +32,9 @@ struct CommandArgument: Equatable {
     /// The members of a `oneof` or a `block`.
     var parts: [CommandArgument] = []
 
-    /// Parses the arguments of a `CommandSpec.form`.
-    static func parse(_ form: String) -> [CommandArgument] {
-        let spaced = form.reduce(into: "") { text, character in
+    /// Parses the arguments of a `CommandSpec.syntax`.
+    static func parse(_ syntax: String) -> [CommandArgument] {
+        let spaced = syntax.reduce(into: "") { text, character in
             text += "[]".contains(character) ? " \(character) " : String(character)
         }
         var words = spaced.split(separator: " ")[...]

@@ -183,8 +183,8 @@ final class CommandDispatcher {
         for (index, rawValue) in id.definition.variantIDs.enumerated()
         where id.definition.variants[index].applies(command) {
             let variant = CommandID(rawValue: rawValue)
-            let more = variant.spec.rights(onName: 0).subtracting(
-                id.definition.spec.rights(onName: 0))
+            let more = variant.spec.permissions(onName: 0).subtracting(
+                id.definition.spec.permissions(onName: 0))
             return more.isEmpty
                 || pipeline.checkPermissions(more, on: command[id.definition.spec.keyPosition])
                 ? variant : nil
@@ -199,7 +199,8 @@ final class CommandDispatcher {
         guard let error = id.definition.usageError, !transaction.isQueueing,
             connection.isFree
                 || command.count > 1
-                    && connection.account?.rights.cover([.read, .write], on: command[1]) == true
+                    && connection.account?.permissions.cover([.read, .write], on: command[1])
+                        == true
         else { return .wrongArity(id.definition.spec.name) }
         return error
     }

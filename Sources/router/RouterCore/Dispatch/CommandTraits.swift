@@ -7,7 +7,7 @@ struct CommandTraits: Sendable {
     enum Handler { case collector, scan, exchange, transaction, watch, nameLookup, program }
 
     /// What a successful response contains.
-    enum Payload { case nothing, value, storedValue, updateAnswer }
+    enum Payload { case nothing, value, storedValue, updateResponse }
 
     /// What a read does with a key that is not a string.
     enum TypeRule {
@@ -47,7 +47,7 @@ extension CommandTraits {
     init(_ command: DataCommand) {
         self.init(operationClass: .put, usesRecords: true, target: command.target)
         let isOfKeys = target == .keys
-        payload = isOfKeys ? .updateAnswer : .nothing
+        payload = isOfKeys ? .updateResponse : .nothing
         createsHash = target == .fields && command.spec.mayCreate
         switch command.operation {
         case .get(let projection, _):
@@ -76,7 +76,7 @@ extension CommandTraits {
         case .update(let kind, _):
             if kind == .getAndDelete { operationClass = .delete }
             returnsValues = kind != .modify
-            payload = .updateAnswer
+            payload = .updateResponse
         case .copy:
             handler = .exchange
             typeRules = (.accept, .rejectTable)

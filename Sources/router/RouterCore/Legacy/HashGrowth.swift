@@ -45,7 +45,7 @@ struct HashGrowth {
             hashes[name]!.stage = .asked
             return true
         case .large, .refused, nil:
-            if hashes[name] != nil || hasRoom(now: now) {
+            if hashes[name] != nil || hasSpace(now: now) {
                 hashes[name] = Hash(stage: .large(since: now))
             }
             return false
@@ -53,7 +53,7 @@ struct HashGrowth {
     }
 
     /// Entries are not evicted early, since among many hashes none would then stay long enough to be converted.
-    private mutating func hasRoom(now: Instant) -> Bool {
+    private mutating func hasSpace(now: Instant) -> Bool {
         if hashes.count >= Self.hashesMax, now - sweptAt >= Self.patience {
             sweptAt = now
             hashes = hashes.filter { _, hash in

@@ -80,7 +80,7 @@ final class InlineHashExecutor {
         let destination = replay.open(command, id)
         if runsAlone { pipeline.replies[destination.slot].tally = RecordDetail.runsAlone.rawValue }
         var flags: OperationFlags = isQuorum ? .quorumRead : []
-        if transaction.isPlanning, router.level >= .multiKeyOperations {
+        if transaction.isPlanning, router.formatVersion >= .multiKeyOperations {
             flags.insert(.abortsOnError)
         }
         var names = ByteWriter()
@@ -151,31 +151,31 @@ final class InlineHashExecutor {
     // MARK: Responses
 
     /// For every slot that `CommandReplay.open` has opened.
-    func receive(_ slot: UInt32, _ id: CommandID, _ answer: OperationAnswer) {
+    func receive(_ slot: UInt32, _ id: CommandID, _ response: OperationResponse) {
         let isRead = id.traits.scansHash || id.traits.operationClass == .get
-        let error = answer.databaseError
-        if let table = isRead ? answer.claimant : error?.table {
+        let error = response.databaseError
+        if let table = isRead ? response.claimant : error?.table {
             return replay.schedule(slot, on: table)
         }
         if pipeline.replies[slot].tally == RecordDetail.runsAlone.rawValue,
-            (try? answer.storedValue())?.kind == .pagedHash
+            (try? response.storedValue())?.kind == .pagedHash
         {
             return pipeline.restartAsProgram()
         }
         do throws(DatabaseError) {
             if let error { throw error }
             // A write has been applied, so its reply is sent in any case.
-            if isRead || id.traits.returnsValues, !pipeline.admitsValue(of: answer.payload.count),
+            if isRead || id.traits.returnsValues, !pipeline.admitsValue(of: response.payload.count),
                 isRead
             {
                 throw .outputBufferFull
             }
-            guard isRead else { return try finishWrite(slot, id, answer) }
-            let fields = try answer.hashFields()
+            guard isRead else { return try finishWrite(slot, id, response) }
+            let fields = try response.hashFields()
             try replay.withCommand(of: slot) { (command) throws(DatabaseError) in
                 let read = try Read(command, id)
                 try admitReply(to: read, command, id, fields)
-                end(slot, id) { write(read, command, id, fields, answer.sequencer, &$0) }
+                end(slot, id) { write(read, command, id, fields, response.sequencer, &$0) }
             }
         } catch {
             let isStale = error.code == .hasPages && !evaluation.convertsHashes
@@ -184,13 +184,13 @@ final class InlineHashExecutor {
         }
     }
 
-    private func finishWrite(_ slot: UInt32, _ id: CommandID, _ answer: OperationAnswer)
+    private func finishWrite(_ slot: UInt32, _ id: CommandID, _ response: OperationResponse)
         throws(DatabaseError)
     {
-        let (hash, fields) = try answer.fieldAnswers()
+        let (hash, fields) = try response.fieldResponses()
         let target = id.traits.target
         if target == .records, !fields[0].answer.isMet {
-            throw .conditionFailed(found: fields[0].answer.existed ? answer.sequencer : .zero)
+            throw .conditionFailed(found: fields[0].answer.existed ? response.sequencer : .zero)
         }
         if hash.isLarge, target != .records, evaluation.convertsByGrowth {
             try replay.withCommand(of: slot) {
@@ -210,8 +210,8 @@ final class InlineHashExecutor {
                 guard target != .keys else { return StoreResult(hash, value: nil) }
                 var result = StoreResult(fields[index].answer, value: fields[index].value)
                 result.isApplied = result.isApplied && hash.isMet
-                result.sequencer = answer.sequencer
-                if reportsLevel { result.acks = answer.holders }
+                result.sequencer = response.sequencer
+                if reportsLevel { result.acks = response.holders }
                 return result
             }
         }

@@ -71,10 +71,10 @@ final class DroppedTables {
     }
 
     /// False unless the response is that of a lookup.
-    func receiveLookup(_ destination: Destination, _ answer: OperationAnswer) -> Bool {
+    func receiveLookup(_ destination: Destination, _ response: OperationResponse) -> Bool {
         guard !isEmpty, let table = table(lookedUpBy: destination) else { return false }
-        let isMissing = !answer.isFound && !mayHaveFreedName(after: destination.slot)
-        resolve(table, isUnused: answer.error == nil && (isMissing || answer.claimant == table))
+        let isMissing = !response.isFound && !mayHaveFreedName(after: destination.slot)
+        resolve(table, isUnused: response.error == nil && (isMissing || response.claimant == table))
         return true
     }
 

@@ -42,7 +42,7 @@ final class OperationSender {
                 code, flags: flags, expected: expected, route: route, key: key, value: value,
                 for: destination, isCharged: router.quotas.hasQuotas)
         }
-        guard route.isLed else {
+        guard route.isRaftGroup else {
             return quorum.submit(code, expected, route, key, value, destination)
         }
         let group = route.location.group

@@ -122,25 +122,25 @@ final class ReplyCollector {
 
     // MARK: Responses
 
-    func receive(_ destination: Destination, _ id: CommandID, _ answer: OperationAnswer) {
-        var error = router.clientError(of: id, answer)
+    func receive(_ destination: Destination, _ id: CommandID, _ response: OperationResponse) {
+        var error = router.clientError(of: id, response)
         // A write has been applied, so its reply is sent in any case.
-        if id.traits.returnsValues, answer.error == nil,
-            !pipeline.admitsValue(of: answer.payload.count), id.traits.operationClass == .get
+        if id.traits.returnsValues, response.error == nil,
+            !pipeline.admitsValue(of: response.payload.count), id.traits.operationClass == .get
         {
             error = .outputBufferFull
         }
         let slot = pipeline.replies[destination.slot]
         guard slot.remaining == 1, partial.isEmpty else {
-            return collect(destination, id, answer, error)
+            return collect(destination, id, response, error)
         }
         end(destination.slot, id, error) {
-            write(id.definition.reply, id, answer, tally: slot.tally, &$0)
+            write(id.definition.reply, id, response, tally: slot.tally, &$0)
         }
     }
 
     private func collect(
-        _ destination: Destination, _ id: CommandID, _ answer: OperationAnswer,
+        _ destination: Destination, _ id: CommandID, _ response: OperationResponse,
         _ error: DatabaseError?
     ) {
         let serial = destination.slot
@@ -151,10 +151,10 @@ final class ReplyCollector {
         if let error {
             self.partial[serial, default: PartialReply(format)].fail(error)
         } else if case .count(let existing) = format {
-            if exists(id, answer) == existing { slot.tally += 1 }
+            if exists(id, response) == existing { slot.tally += 1 }
         } else if case .each = format {
             var element = RESPWriter(version: pipeline.version)
-            write(format, id, answer, tally: tally, &element)
+            write(format, id, response, tally: tally, &element)
             self.partial[serial]!.keep(element.take(), at: Int(destination.part))
         }
         let after = self.partial[serial]?.byteCount ?? 0
@@ -170,7 +170,7 @@ final class ReplyCollector {
         byteCount -= after
         end(serial, id, partial?.error) { writer in
             guard case .each = format, let elements = partial?.elements else {
-                return write(partial?.format ?? format, id, answer, tally: tally, &writer)
+                return write(partial?.format ?? format, id, response, tally: tally, &writer)
             }
             writer.array(count: elements.count)
             for element in elements { element.withUnsafeBytes { writer.append(encoded: $0) } }
@@ -190,51 +190,53 @@ final class ReplyCollector {
 
     /// Writes the reply for the last response, or one element of an array. `tally` excludes this response.
     private func write(
-        _ format: ReplyFormat, _ id: CommandID, _ answer: OperationAnswer, tally: UInt32,
+        _ format: ReplyFormat, _ id: CommandID, _ response: OperationResponse, tally: UInt32,
         _ writer: inout RESPWriter
     ) {
         switch format {
         case .ok: writer.ok()
         case .count(let existing):
-            writer.integer(Int64(tally) + (exists(id, answer) == existing ? 1 : 0))
+            writer.integer(Int64(tally) + (exists(id, response) == existing ? 1 : 0))
         case .one(let element), .each(let element):
             do throws(DatabaseError) {
-                try element(result(id, answer, tally: tally), &writer)
+                try element(result(id, response, tally: tally), &writer)
             } catch { writer.error(error) }
         case .parameterized: preconditionFailure("internal error: `open` binds the reply format")
         }
     }
 
-    private func exists(_ id: CommandID, _ answer: OperationAnswer) -> Bool {
+    private func exists(_ id: CommandID, _ response: OperationResponse) -> Bool {
         // The drop of a table has no payload.
-        guard id.traits.payload == .updateAnswer, !answer.payload.isEmpty else {
-            return answer.isFound
+        guard id.traits.payload == .updateResponse, !response.payload.isEmpty else {
+            return response.isFound
         }
-        return (try? answer.updateAnswer())?.answer.existed ?? false
+        return (try? response.updateResponse())?.answer.existed ?? false
     }
 
-    private func result(_ id: CommandID, _ answer: OperationAnswer, tally: UInt32)
+    private func result(_ id: CommandID, _ response: OperationResponse, tally: UInt32)
         throws(DatabaseError) -> StoreResult
     {
         let reportsLevel = tally == RecordDetail.level.rawValue
         var result: StoreResult
         switch id.traits.payload {
         case .nothing:
-            result = StoreResult(exists: answer.isFound, isApplied: answer.error == nil)
-            if reportsLevel { result.acks = answer.holders }
+            result = StoreResult(exists: response.isFound, isApplied: response.error == nil)
+            if reportsLevel { result.acks = response.holders }
         case .value:
-            var (value, staleness) = (answer.payload, Nanoseconds?.none)
-            if reportsLevel { (staleness, value) = (answer.agedValue.age, answer.agedValue.value) }
-            result = StoreResult(exists: answer.isFound, value: answer.isFound ? value : nil)
+            var (value, staleness) = (response.payload, Nanoseconds?.none)
+            if reportsLevel {
+                (staleness, value) = (response.agedValue.age, response.agedValue.value)
+            }
+            result = StoreResult(exists: response.isFound, value: response.isFound ? value : nil)
             result.staleness = staleness
         case .storedValue:
-            result = StoreResult(found: try answer.storedValue())
+            result = StoreResult(found: try response.storedValue())
             if id.traits.projection == .expiry { result.now = router.host.clusterTime }
-        case .updateAnswer:
-            let (update, value) = try answer.updateAnswer()
+        case .updateResponse:
+            let (update, value) = try response.updateResponse()
             result = StoreResult(update, value: value)
         }
-        result.sequencer = answer.sequencer
+        result.sequencer = response.sequencer
         return result
     }
 }

@@ -49,44 +49,46 @@ final class ResponseHandler: PipelineDelegate {
     }
 
     /// Accounts for a node's response, and then handles it.
-    func receiveFromNode(_ destination: Destination, _ answer: OperationAnswer) {
+    func receiveFromNode(_ destination: Destination, _ response: OperationResponse) {
         invariant(destination.client == pipeline.client)
         guard pipeline.isWaiting(for: destination) else { return }
         if dividedBlock.isWaiting(for: destination) {
             dividedBlock.attributeResponse(to: destination)
         }
-        usage.charge(sent: answer.payload.count, destination)
-        if answer.holders == .leader { hasUnconfirmedWrite = true }
-        receive(destination, answer)
+        usage.charge(sent: response.payload.count, destination)
+        if response.holders == .leader { hasUnconfirmedWrite = true }
+        receive(destination, response)
     }
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+    func receive(_ destination: Destination, _ response: OperationResponse) {
         // A scan that failed leaves pages in flight.
         guard pipeline.isWaiting(for: destination) else { return }
-        if programs.isWaiting(for: destination) { return programs.receive(destination, answer) }
+        if programs.isWaiting(for: destination) { return programs.receive(destination, response) }
         if evaluator.isWaiting(for: destination) {
-            return evaluator.receive(destination, answer, to: self)
+            return evaluator.receive(destination, response, to: self)
         }
-        if standalone.isWaiting(for: destination) { return standalone.receive(destination, answer) }
+        if standalone.isWaiting(for: destination) {
+            return standalone.receive(destination, response)
+        }
         if multiKey.isWaiting(for: destination) {
-            return multiKey.receive(destination, answer, to: self)
+            return multiKey.receive(destination, response, to: self)
         }
-        if droppedTables.receiveLookup(destination, answer) { return }
+        if droppedTables.receiveLookup(destination, response) { return }
         let slot = pipeline.replies[destination.slot]
         let id = CommandID(rawValue: slot.kind)
-        if slot.isKept { return inlineHashes.receive(destination.slot, id, answer) }
-        if answer.error == .isTable, let table = answer.claimant,
+        if slot.isKept { return inlineHashes.receive(destination.slot, id, response) }
+        if response.error == .isTable, let table = response.claimant,
             replay.hasOvertakenDrop(of: table, destination.slot)
         {
             return receive(destination, .tableIsBeingDropped)
         }
-        guard let rules = id.traits.typeRules, answer.isOfOtherType else {
-            return deliver(destination, id, answer)
+        guard let rules = id.traits.typeRules, response.isOfOtherType else {
+            return deliver(destination, id, response)
         }
-        guard let table = answer.claimant else {
-            return apply(rules.inlineHash, destination, id, answer)
+        guard let table = response.claimant else {
+            return apply(rules.inlineHash, destination, id, response)
         }
-        receiveClaim(of: table, rules.table, destination, id, answer)
+        receiveClaim(of: table, rules.table, destination, id, response)
     }
 
     /// Takes an error of the router itself as the response.
@@ -99,35 +101,35 @@ final class ResponseHandler: PipelineDelegate {
         Bytes(error.message.utf8).withUnsafeBytes {
             receive(
                 destination,
-                OperationAnswer(error: error.code, flags: [], sequencer: .zero, payload: $0))
+                OperationResponse(error: error.code, flags: [], sequencer: .zero, payload: $0))
         }
     }
 
     private func receiveClaim(
         of table: TableID, _ rule: CommandTraits.TypeRule, _ destination: Destination,
-        _ id: CommandID, _ answer: OperationAnswer
+        _ id: CommandID, _ response: OperationResponse
     ) {
         switch (router.core.claimant(table), id.traits.handler) {
-        case (.table, .nameLookup), (.unknown, .nameLookup): deliver(destination, id, answer)
+        case (.table, .nameLookup), (.unknown, .nameLookup): deliver(destination, id, response)
         case (.table, _) where replay.hasOvertakenDrop(of: table, destination.slot):
             receive(destination, .tableIsBeingDropped)
         case (.table, .watch): receive(destination, .cannotWatchTable)
-        case (.table, _): apply(rule, destination, id, answer)
+        case (.table, _): apply(rule, destination, id, response)
         // A condition that the key is missing would fail until the claim is released.
         case (.gone, .exchange): receive(destination, .tableIsBeingDropped)
         // Releasing the claim counts as a change: until then the node cannot certify that the key is missing.
         case (.gone, .watch):
-            var unknown = OperationAnswer.nothing
+            var unknown = OperationResponse.nothing
             unknown.sequencer = WatchedKey.neverMatches
             deliver(destination, id, unknown)
         case (.gone, _): deliver(destination, id, .nothing)
         case (.unknown, _):
-            let record = Bytes(answer.payload)
+            let record = Bytes(response.payload)
             router.ask(about: table) { [weak self] error in
                 guard let self else { return }
                 if let error { return receive(destination, error) }
                 record.withUnsafeBytes { bytes in
-                    var again = answer
+                    var again = response
                     again.payload = bytes
                     self.receive(destination, again)
                 }
@@ -137,32 +139,33 @@ final class ResponseHandler: PipelineDelegate {
 
     private func apply(
         _ rule: CommandTraits.TypeRule, _ destination: Destination, _ id: CommandID,
-        _ answer: OperationAnswer
+        _ response: OperationResponse
     ) {
         switch rule {
-        case .accept: deliver(destination, id, answer)
+        case .accept: deliver(destination, id, response)
         case .treatAsMissing: deliver(destination, id, .nothing)
         case .reject: receive(destination, .wrongKind)
         case .rejectTable: receive(destination, .keyIsTable)
         }
     }
 
-    private func deliver(_ destination: Destination, _ id: CommandID, _ answer: OperationAnswer) {
+    private func deliver(_ destination: Destination, _ id: CommandID, _ response: OperationResponse)
+    {
         switch id.traits.handler {
         case .collector:
-            collector.receive(destination, id, answer)
+            collector.receive(destination, id, response)
             if id.traits.isMultiKey { multiKey.drain(to: self) }
         case .watch:
-            if answer.error == nil {
-                transaction.recordWatch(Int(destination.part), answer.sequencer)
+            if response.error == nil {
+                transaction.recordWatch(Int(destination.part), response.sequencer)
             }
-            collector.receive(destination, id, answer)
-        case .scan: scans.receive(destination, answer)
-        case .exchange: exchange.receive(destination, answer)
+            collector.receive(destination, id, response)
+        case .scan: scans.receive(destination, response)
+        case .exchange: exchange.receive(destination, response)
         case .transaction where dividedBlock.isWaiting(for: destination):
-            dividedBlock.receive(destination, answer, to: self)
-        case .transaction: transactions.receive(answer, to: self)
-        case .nameLookup: tableWaiter.nameLookupDidEnd(destination.slot, answer)
+            dividedBlock.receive(destination, response, to: self)
+        case .transaction: transactions.receive(response, to: self)
+        case .nameLookup: tableWaiter.nameLookupDidEnd(destination.slot, response)
         // The response to a wait that was cancelled.
         case .program: break
         }
@@ -225,7 +228,7 @@ final class ResponseHandler: PipelineDelegate {
         payload.withUnsafeBytes {
             receiveFromNode(
                 destination,
-                OperationAnswer(error: nil, flags: flags, sequencer: sequencer, payload: $0))
+                OperationResponse(error: nil, flags: flags, sequencer: sequencer, payload: $0))
         }
     }
 
@@ -249,8 +252,8 @@ final class ResponseHandler: PipelineDelegate {
 
 extension Router {
     /// The error that the client gets for a response, if any.
-    func clientError(of id: CommandID, _ answer: OperationAnswer) -> DatabaseError? {
-        guard let error = answer.databaseError else { return nil }
+    func clientError(of id: CommandID, _ response: OperationResponse) -> DatabaseError? {
+        guard let error = response.databaseError else { return nil }
         switch error.code {
         // A field has only the condition of `put(ifAbsent:)`, whose failure is a result.
         case .conditionFailed where id.traits.target == .fields: return nil

@@ -142,7 +142,9 @@ final class TableWaiter {
     // MARK: Confirming the map
 
     func refuseLevel(_ command: ParsedCommand) {
-        guard router.knowsLevel || pipeline.isMapConfirmed else { return confirmMap(command) }
+        guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
+            return confirmMap(command)
+        }
         pipeline.reply(.needsFormatVersion2)
     }
 
@@ -195,12 +197,12 @@ final class TableWaiter {
         }
     }
 
-    func nameLookupDidEnd(_ slot: UInt32, _ answer: OperationAnswer) {
-        let claimant = answer.claimant
-        let kind = (try? answer.storedValue())?.kind
+    func nameLookupDidEnd(_ slot: UInt32, _ response: OperationResponse) {
+        let claimant = response.claimant
+        let kind = (try? response.storedValue())?.kind
         let error =
-            answer.databaseError
-            ?? (answer.isFound && ![.hash, .pagedHash, .table].contains(kind) ? .wrongKind : nil)
+            response.databaseError
+            ?? (response.isFound && ![.hash, .pagedHash, .table].contains(kind) ? .wrongKind : nil)
         // Without an error the command has a slot of its own when it is executed again.
         pipeline.finish(slot) { writer in
             if let error { writer.error(error) }
@@ -209,7 +211,7 @@ final class TableWaiter {
         if let claimant { return confirmMap(claimant: claimant) }
         if error != nil {
             pipeline.deferred.discard()
-        } else if answer.isFound {
+        } else if response.isFound {
             pipeline.deferred.learn(isHash: true)
             if kind == .pagedHash { pipeline.deferred.requireEvaluation() }
         } else {

@@ -88,7 +88,7 @@ struct DividedCommand {
         default: return nil
         }
         // Before the first part is written.
-        try list.checkSizes(allowsLarge: router.level >= .largeFields)
+        try list.checkSizes(allowsLarge: router.formatVersion >= .largeFields)
         kind = .fields(list, id.definition.reply, isRead: !id.spec.isWrite)
     }
 

@@ -57,7 +57,7 @@ final class EvaluationPolicy {
     var takesHashes: Bool { !transaction.isPlanning && hasPages }
 
     var hasPages: Bool {
-        router.level >= .programs && router.core.map.table(of: keyspace.database) != nil
+        router.formatVersion >= .programs && router.core.map.table(of: keyspace.database) != nil
             && largeHashes(in: keyspace.database) != .inline
     }
 

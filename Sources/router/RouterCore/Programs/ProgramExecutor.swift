@@ -110,8 +110,8 @@ final class ProgramExecutor {
 
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) {
         if id.isPublish { return evaluator.publish(command, id) }
-        guard router.level >= .programs else {
-            guard router.knowsLevel || pipeline.isMapConfirmed else {
+        guard router.formatVersion >= .programs else {
+            guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
                 return tableWaiter.confirmMap(command)
             }
             throw Self.needsFormatVersion6
@@ -120,7 +120,7 @@ final class ProgramExecutor {
             guard isEmpty || evaluator.isPlanning else {
                 return pipeline.postpone(command, .waitingForEarlier)
             }
-            return try answerWithoutDatabase(command, id)
+            return try respondWithoutDatabase(command, id)
         }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
@@ -142,7 +142,7 @@ final class ProgramExecutor {
     }
 
     /// A read must not create the database, since that would keep an operator from declaring it sharded.
-    private func answerWithoutDatabase(_ command: ParsedCommand, _ id: CommandID)
+    private func respondWithoutDatabase(_ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
         if case .scriptExists = id.program {
@@ -310,22 +310,22 @@ final class ProgramExecutor {
 
     // MARK: Responses
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+    func receive(_ destination: Destination, _ response: OperationResponse) {
         pipeline.markResumable()
         if blocked?.isWaiting == true {
             // Time spent blocked is not latency, and does not count against retries.
             pipeline.replies[destination.slot].opened = router.now
-            let result = answer.error == nil ? try? ProgramResult(answer.payload) : nil
+            let result = response.error == nil ? try? ProgramResult(response.payload) : nil
             if result?.ending != .blocked(retry: []) { blocked!.wake() }
             sentCount = nil
             return
         }
         do throws(DatabaseError) {
-            if answer.error == .staleEpoch {
-                return retry(destination, after: answer.databaseError!)
+            if response.error == .staleEpoch {
+                return retry(destination, after: response.databaseError!)
             }
-            if let error = answer.databaseError { throw error }
-            let result = try ProgramResult(answer.payload)
+            if let error = response.databaseError { throw error }
+            let result = try ProgramResult(response.payload)
             guard
                 result.replies.count <= sentCount!
                     || divided != nil
@@ -344,18 +344,18 @@ final class ProgramExecutor {
         ranCount = min(ranCount, sentCount!)
         programSender.shareExecutionTime(
             of: destination, with: queue.prefix(ranCount).lazy.map(\.slot))
-        var answers = result.replies[...]
-        if case .blocked(let retry) = result.ending, !answers.isEmpty {
-            let last = queue.startIndex + answers.count - 1
+        var responses = result.replies[...]
+        if case .blocked(let retry) = result.ending, !responses.isEmpty {
+            let last = queue.startIndex + responses.count - 1
             if isBlocked(queue[last].slot) {
-                blocked!.didFindNothing(timeoutReply: answers.removeLast())
+                blocked!.didFindNothing(timeoutReply: responses.removeLast())
                 if !retry.isEmpty { queue[last].replace(with: retry) }
             }
         }
         programSender.publish(result.messages)
         if divided == nil {
-            for reply in answers { finishFirst(with: reply, destination) }
-        } else if !answers.isEmpty {
+            for reply in responses { finishFirst(with: reply, destination) }
+        } else if !responses.isEmpty {
             try divided!.receive(result.replies)
             // Each part has the whole deadline for its retries.
             pipeline.replies[destination.slot].opened = router.now

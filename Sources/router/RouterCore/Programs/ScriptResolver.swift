@@ -67,7 +67,7 @@ final class ScriptResolver {
         case .scriptByDigest:
             _ = try ScriptCommands.keys(of: command)
             guard let source = source(for: command, enqueue) else { return false }
-            queued.substitute(source, in: command)
+            queued.hintReplica(source, in: command)
             queued.scriptDigest = ScriptCommands.digest(command[1])
             return true
         case .scriptLoad:
@@ -75,7 +75,7 @@ final class ScriptResolver {
             // A user who cannot write gets no storage, and so must load the script at each router.
             guard
                 connection.isFree
-                    || connection.account?.rights.prefixes(of: .write).isEmpty == false
+                    || connection.account?.permissions.prefixes(of: .write).isEmpty == false
             else {
                 pipeline.reply { $0.bulk(digest) }
                 return false

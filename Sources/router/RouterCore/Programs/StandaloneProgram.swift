@@ -62,11 +62,11 @@ final class StandaloneProgram {
         }
     }
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        if answer.error == .staleEpoch { return pipeline.startOver() }
+    func receive(_ destination: Destination, _ response: OperationResponse) {
+        if response.error == .staleEpoch { return pipeline.startOver() }
         do throws(DatabaseError) {
-            if let error = answer.databaseError { throw error }
-            let result = try ProgramResult(answer.payload)
+            if let error = response.databaseError { throw error }
+            let result = try ProgramResult(response.payload)
             switch result.ending {
             case .finished where result.replies.count == 1: end(.success(result.replies[0]))
             case .failed(let error): throw error

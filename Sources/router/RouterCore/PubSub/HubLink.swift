@@ -98,7 +98,7 @@ final class HubLink {
         }
         followMap()
         for (call, error) in exchange(&rejected, with: []) { call.completion(.failure(error)) }
-        if router.knowsLevel, router.level < .pubSub {
+        if router.knowsFormatVersion, router.formatVersion < .pubSub {
             for call in queue.takeExpired(at: .distantFuture) {
                 call.completion(.failure(Self.needsFormatVersion6))
             }
@@ -113,7 +113,9 @@ final class HubLink {
     /// Sends the departures and the next batch.
     func flush() {
         sendDepartures()
-        guard flight == nil, !queue.isEmpty, retryAt <= now, router.level >= .pubSub else { return }
+        guard flight == nil, !queue.isEmpty, retryAt <= now, router.formatVersion >= .pubSub else {
+            return
+        }
         guard let location = firstShard else { return createTable() }
         guard let address, address.term.group == location.group, router.core.isOpen(address.node)
         else { return }
@@ -162,7 +164,7 @@ final class HubLink {
     }
 
     private func createTable() {
-        guard router.knowsLevel, !isCreatingTable else { return }
+        guard router.knowsFormatVersion, !isCreatingTable else { return }
         isCreatingTable = true
         router.ensureTable(DatabaseID.zero.encodedTableName, isHash: false) { [unowned self] _ in
             isCreatingTable = false

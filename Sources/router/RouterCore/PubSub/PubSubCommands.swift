@@ -37,7 +37,7 @@ extension CommandTable {
     {
         CommandDefinition(
             name: name, arity: 3, group: .pubsub, access: .names(.write), keyPosition: 1,
-            form: "\(noun) message",
+            syntax: "\(noun) message",
             summary: "send a message to the subscribers at all routers; returns their number"
         ) { $0.pubSub.publish($1, isSharded: isSharded) }
     }
@@ -49,7 +49,7 @@ extension CommandTable {
         return CommandDefinition(
             name: name, arity: -2, group: .pubsub, access: isPattern ? .allNames : .names(.read),
             keyPosition: isPattern ? 0 : 1, lastKeyPosition: isPattern ? nil : -1, isBarrier: true,
-            form: "\(noun) [\(noun) ...]",
+            syntax: "\(noun) [\(noun) ...]",
             summary: "receive the messages of \(isPattern ? "matching" : "these") channels"
         ) { $0.pubSub.subscribe($1, kind) }
     }
@@ -59,7 +59,8 @@ extension CommandTable {
     {
         CommandDefinition(
             name: name, arity: -1, group: .pubsub, access: .nothing, isBarrier: true,
-            form: "[\(noun) [\(noun) ...]]", summary: "end these subscriptions, or all of this kind"
+            syntax: "[\(noun) [\(noun) ...]]",
+            summary: "end these subscriptions, or all of this kind"
         ) { $0.pubSub.unsubscribe($1, kind) }
     }
 
@@ -68,7 +69,7 @@ extension CommandTable {
     {
         CommandDefinition(
             name: "pubsub|\(name)", arity: -2, group: .pubsub, access: .allNames, isBarrier: true,
-            form: "[pattern]", summary: "list the \(plural) that have subscribers"
+            syntax: "[pattern]", summary: "list the \(plural) that have subscribers"
         ) { $0.pubSub.listChannels($1, kind) }
     }
 
@@ -78,7 +79,7 @@ extension CommandTable {
     {
         CommandDefinition(
             name: "pubsub|\(name)", arity: -2, group: .pubsub, access: .allNames, isBarrier: true,
-            form: "[\(noun) [\(noun) ...]]", summary: "count the subscribers of each channel"
+            syntax: "[\(noun) [\(noun) ...]]", summary: "count the subscribers of each channel"
         ) { $0.pubSub.countSubscribers($1, kind) }
     }
 }

@@ -75,7 +75,7 @@ public struct QuorumRouter {
         let table: TableID
         /// The name by which the client addressed the table.
         let tableName: String
-        let terms: QuorumPolicy
+        let policy: QuorumPolicy
         let group: GroupID
         let shard: ShardID
         /// Nil for a list.
@@ -200,14 +200,14 @@ public struct QuorumRouter {
         for destination: Destination, now: Instant, _ map: ClusterMap,
         into effects: inout QuorumEffects
     ) -> DatabaseError? {
-        guard let table = map.tables[route.table], let terms = table.quorum else {
+        guard let table = map.tables[route.table], let policy = table.quorum else {
             return Self.tableIsGone
         }
         let turn = Turn(
             client: destination.client, shard: route.location.shard,
             key: table.partitioning.routedKey(key))
         let one = Running(
-            work: .waiting(goal), table: table.id, tableName: table.name, terms: terms,
+            work: .waiting(goal), table: table.id, tableName: table.name, policy: policy,
             group: route.location.group,
             shard: turn.shard, turn: turn, destination: destination, submitted: now,
             deadline: now + tuning.requestDeadline,
@@ -229,16 +229,16 @@ public struct QuorumRouter {
         _ page: PageRequest, route: ClusterMap.Route, for destination: Destination, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
     ) -> DatabaseError? {
-        guard let table = map.tables[route.table], let terms = table.quorum,
+        guard let table = map.tables[route.table], let policy = table.quorum,
             let placement = map.owners[route.location.shard]
         else { return Self.lackOfOwners(of: route.table, map) }
         let deadline = now + tuning.requestDeadline
         let group = route.location.group
         let listing = QuorumListing(
-            page, terms: terms, placement: arrange(placement, of: group, lastSerial + 1, map),
+            page, policy: policy, placement: arrange(placement, of: group, lastSerial + 1, map),
             patience: tuning.replicaPatience, deadline: deadline, now: now)
         let one = Running(
-            work: .page(listing), table: table.id, tableName: table.name, terms: terms,
+            work: .page(listing), table: table.id, tableName: table.name, policy: policy,
             group: group,
             shard: route.location.shard, turn: nil, destination: destination, submitted: now,
             deadline: deadline, byteCount: Self.operationBytes)
@@ -284,29 +284,30 @@ public struct QuorumRouter {
 
     /// `node` answers a request. `wallClock` is in nanoseconds since 1970.
     mutating func receive(
-        _ answer: QuorumAnswer, from node: NodeID, wallClock: UInt64, now: Instant,
+        _ response: QuorumReply, from node: NodeID, wallClock: UInt64, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         links[node]?.isSilent = false
-        guard let message = messages[answer.number], message.node == node else { return }
-        forget(answer.number)
+        guard let message = messages[response.number], message.node == node else { return }
+        forget(response.number)
         clock.wallClock = wallClock
-        if answer.epoch > message.epoch { effects.wantsMapRefresh = true }
-        if case .key(.notTaken) = answer.content {
+        if response.epoch > message.epoch { effects.wantsMapRefresh = true }
+        if case .key(.notTaken) = response.content {
             refusing.insert(message.replica)
         } else {
             refusing.remove(message.replica)
         }
         // A replica that cannot serve at all reports no epoch.
-        let hasOtherEpoch = answer.epoch != .none && answer.epoch != message.epoch
+        let hasOtherEpoch = response.epoch != .none && response.epoch != message.epoch
         receive(
-            answer.content, to: message, hasOtherEpoch: hasOtherEpoch, now: now, map, into: &effects
+            response.content, to: message, hasOtherEpoch: hasOtherEpoch, now: now, map,
+            into: &effects
         )
         beginReady(now: now, map, into: &effects)
     }
 
     private mutating func receive(
-        _ content: QuorumAnswer.Content, to message: Message, hasOtherEpoch: Bool = false,
+        _ content: QuorumReply.Content, to message: Message, hasOtherEpoch: Bool = false,
         now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         step(message.serial, now: now, map, into: &effects) { work, key, clock, steps in
@@ -472,7 +473,7 @@ public struct QuorumRouter {
         let joined = join(goal, of: serial)
         running[serial]!.work = .key(
             QuorumOperation(
-                joined.goal, count: joined.count, terms: one.terms,
+                joined.goal, count: joined.count, policy: one.policy,
                 placement: arrange(placement, of: one.group, serial, map),
                 patience: tuning.replicaPatience, deadline: one.deadline, now: now))
         step(serial, now: now, map, into: &effects) { work, key, _, steps in
@@ -635,11 +636,11 @@ public struct QuorumRouter {
     ) -> QuorumPlacement {
         var placement = placement
         let count = placement.readers.count
-        let ranked = placement.readers.enumerated().map { place, replica in
+        let ranked = placement.readers.enumerated().map { index, replica in
             let link = map.node(of: replica, in: group).flatMap { links[$0] } ?? Link()
             let isLate = link.isSilent || refusing.contains(replica)
             let rank = (link.isOpen ? 0 : 4) + (isLate ? 2 : 0) + (link.isNear ? 0 : 1)
-            return (rank, (place + Int(serial % UInt64(count))) % count, replica)
+            return (rank, (index + Int(serial % UInt64(count))) % count, replica)
         }
         placement.readers = ranked.sorted { ($0.0, $0.1) < ($1.0, $1.1) }.map(\.2)
         return placement

@@ -54,11 +54,11 @@ final class QuorumSender {
     }
 
     func keepsConflicts(_ route: ClusterMap.Route) -> Bool {
-        !route.isLed && router.core.map.tables[route.table]?.quorum?.conflicts == .keep
+        !route.isRaftGroup && router.core.map.tables[route.table]?.quorum?.conflicts == .keep
     }
 
     func mayMissWrites(_ route: ClusterMap.Route) -> Bool {
-        guard !route.isLed, let policy = router.core.map.tables[route.table]?.quorum else {
+        guard !route.isRaftGroup, let policy = router.core.map.tables[route.table]?.quorum else {
             return false
         }
         return policy.isWeak || policy.isSloppy

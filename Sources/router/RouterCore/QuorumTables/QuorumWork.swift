@@ -85,7 +85,7 @@ enum QuorumWork {
 
     /// `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a different one.
     mutating func receive(
-        _ content: QuorumAnswer.Content, from replica: ReplicaID, epoch: Epoch,
+        _ content: QuorumReply.Content, from replica: ReplicaID, epoch: Epoch,
         hasOtherEpoch: Bool = false, _ key: Bytes, clock: inout QuorumOperation.Clock, now: Instant,
         into steps: inout [Step]
     ) {
@@ -145,7 +145,7 @@ enum QuorumWork {
         of outcome: QuorumOperation.Outcome, _ operation: QuorumOperation
     ) -> QuorumEffects.Result {
         let cause =
-            operation.lackOfRoom.map { "too few replicas acknowledged the write: \($0.message)" }
+            operation.lackOfSpace.map { "too few replicas acknowledged the write: \($0.message)" }
             ?? isUnavailable.message
         return switch outcome {
         case .read(let holding):

@@ -7,7 +7,7 @@ import WireProtocol
 
 extension Router {
     /// The cluster's format version supports quorum tables.
-    var knowsQuorumTables: Bool { level >= .quorumTables }
+    var knowsQuorumTables: Bool { formatVersion >= .quorumTables }
 
     /// Submits an operation on one key. A returned error is its response.
     func submit(
@@ -27,7 +27,7 @@ extension Router {
             page, route: route, for: destination, now: now, core.map, into: &quorumEffects)
     }
 
-    public func receiveQuorumAnswers(
+    public func receiveQuorumResponses(
         from node: NodeID, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         tick()
@@ -35,7 +35,7 @@ extension Router {
         var reader = ByteReader(body)
         while !reader.isAtEnd {
             quorum.receive(
-                try QuorumAnswer(from: &reader), from: node, wallClock: wallClock, now: now,
+                try QuorumReply(from: &reader), from: node, wallClock: wallClock, now: now,
                 core.map, into: &quorumEffects)
         }
     }

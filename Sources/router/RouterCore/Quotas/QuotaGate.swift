@@ -57,7 +57,7 @@ struct QuotaGate {
         let isPermitted =
             account.isFree
             || keys.enumerated().allSatisfy {
-                account.rights.cover(id.spec.rights(onName: $0), on: $1)
+                account.permissions.cover(id.spec.permissions(onName: $0), on: $1)
             }
         return isPermitted ? keys : nil
     }

@@ -10,7 +10,7 @@ final class KeyCounter {
     /// How long after the start of a count INFO waits for it.
     static let patience = Nanoseconds.milliseconds(250)
     /// A database is being counted for at most one part in so many of the time.
-    private static let dutyDivisor: UInt64 = 20
+    private static let assignmentDivisor: UInt64 = 20
     /// Idle time that can be saved up, so that quick counts need no pause.
     private static let savingsMax = Nanoseconds.seconds(2)
     private static let pauseAfterFailure = Nanoseconds.seconds(1)
@@ -55,7 +55,7 @@ final class KeyCounter {
     /// Starts the counts that are due.
     func refresh() {
         // Below format version 6, a count reads every record.
-        guard router.level >= .incrementalCounts else { return }
+        guard router.formatVersion >= .incrementalCounts else { return }
         for index in databases.indices
         where databases[index].running == nil && table(of: databases[index].id) != nil
             && databases[index].restsUntil <= router.now + Self.savingsMax
@@ -130,10 +130,10 @@ final class KeyCounter {
     }
 
     /// Ignores responses that are not for a running count.
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
-        if let error = answer.databaseError { return receive(destination, error) }
+    func receive(_ destination: Destination, _ response: OperationResponse) {
+        if let error = response.databaseError { return receive(destination, error) }
         guard let (index, source) = sender(of: destination) else { return }
-        var reader = ByteReader(answer.payload)
+        var reader = ByteReader(response.payload)
         guard let page = try? ListPage(from: &reader) else { return end(index, isComplete: false) }
         databases[index].running!.lastPageAt = router.now
         send(databases[index].running!.walk.receive(source: source, page, router.core.map), index)
@@ -162,7 +162,7 @@ final class KeyCounter {
         }
         databases[index].isSlow = router.now - count.began >= Self.patience
         // Waiting in vain for a leader has cost the nodes nothing.
-        let pause = (count.lastPageAt - count.began) * Self.dutyDivisor
+        let pause = (count.lastPageAt - count.began) * Self.assignmentDivisor
         let earliest =
             isComplete ? count.began : router.now + Self.savingsMax + Self.pauseAfterFailure
         databases[index].restsUntil = max(databases[index].restsUntil, earliest) + pause

@@ -28,7 +28,7 @@ public final class Router {
     @exclusivity(unchecked) public private(set) var now: Instant
     public let startTime: Instant
     /// The cluster's format version.
-    @exclusivity(unchecked) public private(set) var level = FormatVersion.first
+    @exclusivity(unchecked) public private(set) var formatVersion = FormatVersion.first
     @exclusivity(unchecked) public var shutdown = Shutdown.none
 
     public let clients = ClientRegistry()
@@ -127,32 +127,32 @@ public final class Router {
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
 
     /// A controller announces the cluster format version.
-    public func raiseLevel(to announced: FormatVersion) {
-        level = max(level, announced)
-        if level >= .loggedUpdates { core.numberWrites(as: name) }
+    public func raiseFormatVersion(to announced: FormatVersion) {
+        formatVersion = max(formatVersion, announced)
+        if formatVersion >= .loggedUpdates { core.numberWrites(as: name) }
     }
 
     /// Nodes support plain keys, TTLs and transactions.
-    var hasPlainKeys: Bool { level >= .loggedUpdates }
+    var hasPlainKeys: Bool { formatVersion >= .loggedUpdates }
     /// The first controller that responds sends the format version before the map.
-    var knowsLevel: Bool { core.map.revision != .none }
+    var knowsFormatVersion: Bool { core.map.revision != .none }
 
     /// Nodes accept stale reads, and writes with their own acknowledgement level.
-    var knowsRequestLevels: Bool { level >= .consistencyLevels }
+    var knowsRequestLevels: Bool { formatVersion >= .consistencyLevels }
 
     /// At format version 1, a list request may be no larger than a value.
     var listRequestBytesMax: Int {
-        level < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
+        formatVersion < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
     }
 
     // MARK: Clients
 
     /// Whether a new client may connect, if necessary in place of one that has not logged in. Counts a refusal.
     public func admitClient(from address: @autoclosure () -> SocketAddress, limit: Int) -> Bool {
-        let hasRoom =
+        let hasSpace =
             clients.count < limit || clients.evictPendingLogin(for: address().host, now: host.now)
-        if !hasRoom { statistics.refusedClients += 1 }
-        return hasRoom
+        if !hasSpace { statistics.refusedClients += 1 }
+        return hasSpace
     }
 
     public func openSession(on transport: any ClientTransport) -> ClientSession {
@@ -227,7 +227,7 @@ public final class Router {
             let verdict = core.receive(
                 from: node, token: response.token, error: response.error,
                 holders: response.flags.holders, hint: hint,
-                claimant: OperationAnswer(response).claimant, now: now, into: &effects)
+                claimant: OperationResponse(response).claimant, now: now, into: &effects)
             deliver(response, verdict, from: node)
         }
     }
@@ -277,12 +277,12 @@ public final class Router {
             fates, from: node, of: group, in: term, now: now, into: &effects)
         for (response, verdict) in zip(responses, verdicts) {
             for read in verdict.reads {
-                var answer = response.read
+                var reply = response.read
                 if case .deliver(_, .get, _) = read {
-                    answer.payload = UnsafeRawBufferPointer(
-                        rebasing: answer.payload.dropFirst(response.headByteCount))
+                    reply.payload = UnsafeRawBufferPointer(
+                        rebasing: reply.payload.dropFirst(response.headByteCount))
                 }
-                deliver(answer, read, from: node)
+                deliver(reply, read, from: node)
             }
             deliver(response.write, verdict.write, from: node)
         }
@@ -294,10 +294,10 @@ public final class Router {
         answering = (node, submitted)
         defer { answering = nil }
         if let session = clients[destination.client] {
-            session.responses.receiveFromNode(destination, OperationAnswer(response))
+            session.responses.receiveFromNode(destination, OperationResponse(response))
         } else {
             // It ignores the response if an earlier one has ended the client.
-            keyCounter.receive(destination, OperationAnswer(response))
+            keyCounter.receive(destination, OperationResponse(response))
         }
     }
 
@@ -455,7 +455,8 @@ public final class Router {
         statusUpdatedAt = now
         clients.measureUnreadReplies()
         var unreached: [GroupID: Instant] = [:]
-        for group in core.map.groups.elements where group.isLed && !reachesLeader(of: group.id) {
+        for group in core.map.groups.elements
+        where group.isRaftGroup && !reachesLeader(of: group.id) {
             unreached[group.id] = unreachedSince[group.id] ?? now
         }
         unreachedSince = unreached

@@ -74,7 +74,7 @@ public struct RouterReadiness {
     public var problems: [Problem] { map.groups.elements.compactMap(problem) }
 
     private func problem(of group: Group) -> Problem? {
-        guard group.isLed else {
+        guard group.isRaftGroup else {
             let reached = group.placements.count { isOpen($0.node) && answers($0.node) }
             return 2 * reached > group.placements.count
                 ? nil : .noQuorum(group.id, reached: reached, of: group.placements.count)

@@ -84,19 +84,20 @@ extension RequestRouter {
     private mutating func disown(_ table: TableID, _ index: UInt32) {
         let renewed = withBytes(of: index) { bytes -> Bytes? in
             var reader = ByteReader(bytes)
-            guard let form = try? OperationEncoding(from: &reader),
-                var update = try? RecordUpdate(form.value)
+            guard let encoding = try? OperationEncoding(from: &reader),
+                var update = try? RecordUpdate(encoding.value)
             else { return nil }
             update.gone = table
-            var value = ByteWriter(reserving: form.value.count + 4)
+            var value = ByteWriter(reserving: encoding.value.count + 4)
             update.encode(into: &value)
             var writer = ByteWriter(reserving: bytes.count + 4)
             value.bytes.withUnsafeBytes {
                 writer.writeOperationEncoding(
-                    group: form.group, shard: form.shard, epoch: form.epoch, code: form.code,
-                    flags: form.flags, number: form.number,
-                    expected: form.flags.contains(.conditional) ? form.expected : nil,
-                    key: form.key, value: $0)
+                    group: encoding.group, shard: encoding.shard, epoch: encoding.epoch,
+                    code: encoding.code,
+                    flags: encoding.flags, number: encoding.number,
+                    expected: encoding.flags.contains(.conditional) ? encoding.expected : nil,
+                    key: encoding.key, value: $0)
             }
             return writer.take()
         }

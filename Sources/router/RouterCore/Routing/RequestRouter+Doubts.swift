@@ -34,7 +34,7 @@ extension RequestRouter {
     }
 
     /// The group has answered a write that took effect or whose condition did not hold.
-    mutating func recordAnswer(to index: UInt32) {
+    mutating func recordResponse(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
             answered += Array(repeating: 0, count: group + 1 - answered.count)
@@ -168,7 +168,7 @@ extension RequestRouter {
             var verdict = ResolvedReplies(write: .dropped)
             verdict.reads = reads.map { end($0) }
             failOvertaken(by: fate.token, into: &effects)
-            recordAnswer(to: fate.token)
+            recordResponse(to: fate.token)
             verdict.write = end(fate.token)
             return verdict
         }

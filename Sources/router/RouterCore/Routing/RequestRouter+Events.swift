@@ -54,7 +54,9 @@ extension RequestRouter {
             }
             return .dropped
         }
-        if operation.isNumbered, error.settlesWrite, holders != .leader { recordAnswer(to: token) }
+        if operation.isNumbered, error.settlesWrite, holders != .leader {
+            recordResponse(to: token)
+        }
         if hasHeld, error.map(Self.tellOfRecords.contains) ?? true {
             if hasOvertaken(token) {
                 // A leader that hands over refuses writes and still serves reads.
@@ -92,7 +94,7 @@ extension RequestRouter {
         // It may be told and given up at once.
         guard error != nil || holders != .leader else { return }
         if operations[Int(token)].state == .unconfirmed {
-            if error == nil { recordAnswer(to: token) } else { counters.writesUnconfirmed += 1 }
+            if error == nil { recordResponse(to: token) } else { counters.writesUnconfirmed += 1 }
         } else {
             counters.lateResponses += 1
             links[Int(operations[Int(token)].link)].isSilent = false
@@ -113,7 +115,7 @@ extension RequestRouter {
     mutating func failForAll(
         _ index: UInt32, isAnswered: Bool, into effects: inout RouterEffects
     ) {
-        if operations[Int(index)].isNumbered { recordAnswer(to: index) }
+        if operations[Int(index)].isNumbered { recordResponse(to: index) }
         fail(
             index,
             DatabaseError(
@@ -277,7 +279,7 @@ extension RequestRouter {
         let fresh = take(old)
         pendingBytes += Int(old.count)
         keep(ByteWriter(continuing: copy), for: fresh)
-        substitute(index, by: fresh)
+        hintReplica(index, by: fresh)
         operations[Int(index)].state = .abandoned
         operations[Int(fresh)].state = .held
         operations[Int(fresh)].twinHash = twinHash(fresh)
@@ -286,7 +288,7 @@ extension RequestRouter {
     }
 
     /// Puts `fresh`, a copy, into the places that `index` has in both lists.
-    private mutating func substitute(_ index: UInt32, by fresh: UInt32) {
+    private mutating func hintReplica(_ index: UInt32, by fresh: UInt32) {
         let old = operations[Int(index)]
         if old.older == PendingOperation.none {
             oldest = fresh

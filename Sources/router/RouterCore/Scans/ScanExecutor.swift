@@ -68,7 +68,8 @@ final class ScanExecutor {
     func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
         let name = table ?? keyspace.database.encodedTableName
         let isRestricted = table == nil && !connection.isFree
-        let prefix = isRestricted ? connection.account?.rights.commonBeginning(of: .read) ?? [] : []
+        let prefix =
+            isRestricted ? connection.account?.permissions.commonBeginning(of: .read) ?? [] : []
         var query = ListWalk.Query(table: name)
         let step: RunningScan.Step
         switch request.selection {
@@ -186,9 +187,9 @@ final class ScanExecutor {
         }
     }
 
-    func receive(_ destination: Destination, _ answer: OperationAnswer) {
+    func receive(_ destination: Destination, _ response: OperationResponse) {
         guard walk?.source(ofPart: destination.part) != nil else { return }
-        if answer.error == .staleEpoch {
+        if response.error == .staleEpoch {
             guard let requests = running!.walk.restart(router.core.map) else {
                 return fail(
                     DatabaseError(.unavailable, "the table's shards keep changing: try again"))
@@ -204,9 +205,9 @@ final class ScanExecutor {
             send(requests)
             return advance()
         }
-        if let error = answer.databaseError { return fail(error) }
+        if let error = response.databaseError { return fail(error) }
         do throws(DatabaseError) {
-            var reader = ByteReader(answer.payload)
+            var reader = ByteReader(response.payload)
             receive(destination, try ListPage(from: &reader))
         } catch {
             fail(error)
@@ -233,7 +234,7 @@ final class ScanExecutor {
         case .replyAll: replyAll()
         case .replyCount:
             end(
-                count: lacksTableOfNames
+                count: lacksKeyspaceTable
                     ? router.core.map.clientTables.count : Int(clamping: walk!.count))
         case .replyRange: end(walk!.records, lastKey: walk!.hasMore ? walk!.records.last?.key : nil)
         case .page(var page, let options): continuePage(&page, options)
@@ -254,12 +255,12 @@ final class ScanExecutor {
     private var isOfKeys: Bool { running!.walk.query.table == keyspace.database.encodedTableName }
 
     /// The only keys are then the tables of the map.
-    private var lacksTableOfNames: Bool {
+    private var lacksKeyspaceTable: Bool {
         isOfKeys && keyspace.database.hasTables && keyspace.keyRoute(.noBytes) == nil
     }
 
     private var found: (records: [ListedRecord], hasMore: Bool) {
-        lacksTableOfNames
+        lacksKeyspaceTable
             ? router.core.map.listTables(for: walk!.query) : (walk!.records, walk!.hasMore)
     }
 
@@ -272,7 +273,7 @@ final class ScanExecutor {
         if isOfKeys, !connection.isFree {
             page.receive(
                 records, hasMore: hasMore,
-                prefixes: connection.account?.rights.prefixes(of: .read) ?? [],
+                prefixes: connection.account?.permissions.prefixes(of: .read) ?? [],
                 isVisible: connection.mayRead)
         } else {
             page.receive(records, hasMore: hasMore)
@@ -399,7 +400,7 @@ extension Router {
     func countQuery(of table: Bytes) -> ListWalk.Query {
         var query = ListWalk.Query(table: table)
         query.isCountOnly = true
-        query.isRoutedCount = level >= .incrementalCounts
+        query.isRoutedCount = formatVersion >= .incrementalCounts
         query.limit = .max
         query.bytesMax = .max
         return query

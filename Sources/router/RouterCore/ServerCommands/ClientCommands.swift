@@ -19,7 +19,7 @@ extension CommandTable {
             ) { session, _ in session.pipeline.reply { $0.bulk(session.listEntry + "\n") } },
             CommandDefinition(
                 name: "client|list", arity: -2, group: .connection, access: .clients(.viewer),
-                form: "[TYPE type] [ID id [id ...]]",
+                syntax: "[TYPE type] [ID id [id ...]]",
                 summary: "list the client connections of this router"
             ) { $0.clientCommands.listClients($1) },
             CommandDefinition(
@@ -31,38 +31,38 @@ extension CommandTable {
             },
             CommandDefinition(
                 name: "client|setname", arity: 3, group: .connection, access: .nothing,
-                form: "name",
+                syntax: "name",
                 summary: "set the name of this connection"
             ) { $0.clientCommands.setName($1) },
             CommandDefinition(
                 name: "client|setinfo", arity: 4, group: .connection, access: .nothing,
-                form: "LIB-NAME|LIB-VER text",
+                syntax: "LIB-NAME|LIB-VER text",
                 summary: "set the client library's name or version"
             ) { $0.clientCommands.setLibrary($1) },
             CommandDefinition(
                 name: "client|kill", arity: -3, group: .connection, access: .clients(.operator),
-                form: "[ID id [id ...]] [ADDR address] [LADDR address] [TYPE type] [USER user] "
+                syntax: "[ID id [id ...]] [ADDR address] [LADDR address] [TYPE type] [USER user] "
                     + "[MAXAGE seconds] [SKIPME YES|NO]",
                 summary: "close connections of this router; returns how many"
             ) { $0.clientCommands.killClients($1) },
             CommandDefinition(
                 name: "client|reply", arity: 3, group: .connection, access: .nothing,
                 isBarrier: true,
-                form: "ON|OFF|SKIP", summary: "turn replies on or off"
+                syntax: "ON|OFF|SKIP", summary: "turn replies on or off"
             ) { $0.clientCommands.chooseReplies($1) },
             CommandDefinition(
                 name: "client|no-evict", arity: 3, group: .connection, access: .nothing,
-                form: "ON|OFF",
+                syntax: "ON|OFF",
                 summary: "accepted for Redis compatibility, but has no effect"
             ) { $0.clientCommands.acceptSwitch($1) },
             CommandDefinition(
                 name: "client|no-touch", arity: 3, group: .connection, access: .nothing,
-                form: "ON|OFF",
+                syntax: "ON|OFF",
                 summary: "accepted, but has no effect: key access times are not tracked"
             ) { $0.clientCommands.acceptSwitch($1) },
             CommandDefinition(
                 name: "client|tracking", arity: -3, group: .connection, access: .nothing,
-                form: "OFF",
+                syntax: "OFF",
                 summary: "client-side caching is not supported"
             ) { $0.clientCommands.switchTracking($1) },
             CommandDefinition(
@@ -71,7 +71,7 @@ extension CommandTable {
             ) { session, _ in session.pipeline.reply { Self.writeNoTracking(&$0) } },
             CommandDefinition(
                 name: "client|caching", arity: 3, group: .connection, access: .nothing,
-                form: "YES|NO",
+                syntax: "YES|NO",
                 summary: "not supported: client-side caching is not available"
             ) { session, _ in session.clientCommands.refuseTracking() },
             CommandDefinition(
@@ -80,7 +80,7 @@ extension CommandTable {
             ) { session, _ in session.pipeline.reply { $0.integer(-1) } },
             CommandDefinition(
                 name: "client|pause", arity: -3, group: .connection, access: .nothing,
-                form: "milliseconds [WRITE|ALL]",
+                syntax: "milliseconds [WRITE|ALL]",
                 summary: "not supported: pausing one router would not stop clients of other routers"
             ) { session, _ in
                 session.pipeline.reply(
@@ -95,7 +95,7 @@ extension CommandTable {
             ) { session, _ in session.pipeline.reply { $0.ok() } },
             CommandDefinition(
                 name: "client|unblock", arity: -3, group: .connection, access: .nothing,
-                form: "id [TIMEOUT|ERROR]",
+                syntax: "id [TIMEOUT|ERROR]",
                 summary: "always returns 0: there are no blocking commands to unblock"
             ) { session, _ in session.pipeline.reply { $0.integer(0) } },
         ]

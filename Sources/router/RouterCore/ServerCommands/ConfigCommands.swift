@@ -8,12 +8,12 @@ extension CommandTable {
         container("config", .server, "read the router's configuration") + [
             CommandDefinition(
                 name: "config|get", arity: -3, group: .server, access: .nothing,
-                form: "pattern [pattern ...]",
+                syntax: "pattern [pattern ...]",
                 summary: "return the settings whose names match a pattern"
             ) { $0.configCommands.listSettings($1) },
             CommandDefinition(
                 name: "config|set", arity: -4, group: .server, access: .nothing,
-                form: "name value [name value ...]",
+                syntax: "name value [name value ...]",
                 summary: "not supported: change settings in the configuration file or with flags"
             ) { session, _ in session.configCommands.refuseSettings() },
             CommandDefinition(
@@ -73,7 +73,7 @@ struct ConfigCommands {
         return [
             // Persistence is always on, whatever a program concludes from these words.
             ("save", ""), ("appendonly", "yes"), ("appendfsync", "always"),
-            ("databases", String(router.level >= .databases ? DatabaseID.count : 1)),
+            ("databases", String(router.formatVersion >= .databases ? DatabaseID.count : 1)),
             ("maxmemory", "0"), ("maxmemory-policy", "noeviction"),
             ("maxclients", String(router.settings.clientsMax)),
             ("proto-max-bulk-len", String(Limits.valueBytesMax)),

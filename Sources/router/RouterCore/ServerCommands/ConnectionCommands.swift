@@ -7,11 +7,11 @@ import ShardCore
 extension CommandTable {
     static let connectionCommands: [CommandDefinition] = [
         .init(
-            name: "ping", arity: -1, group: .connection, access: .nothing, form: "[text]",
+            name: "ping", arity: -1, group: .connection, access: .nothing, syntax: "[text]",
             summary: "test the connection; returns PONG, or the given text"
         ) { $0.connectionCommands.ping($1) },
         .init(
-            name: "echo", arity: 2, group: .connection, access: .nothing, form: "text",
+            name: "echo", arity: 2, group: .connection, access: .nothing, syntax: "text",
             summary: "return the given text"
         ) {
             session, command in
@@ -20,13 +20,13 @@ extension CommandTable {
         .init(
             name: "hello", arity: -1, group: .connection, access: .nothing, isBarrier: true,
             isOpen: true,
-            form: "[2|3 [AUTH user password] [SETNAME name]]",
+            syntax: "[2|3 [AUTH user password] [SETNAME name]]",
             summary: "choose the protocol version"
         ) { $0.connectionCommands.greet($1) },
         .init(
             name: "auth", arity: -2, group: .connection, access: .nothing, isBarrier: true,
             isOpen: true,
-            form: "[user] password", summary: "authenticate this connection"
+            syntax: "[user] password", summary: "authenticate this connection"
         ) { $0.connectionCommands.authenticate($1) },
         .init(
             name: "quit", arity: -1, group: .connection, access: .nothing,

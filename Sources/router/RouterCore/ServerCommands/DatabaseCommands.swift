@@ -8,19 +8,19 @@ import ShardCore
 final class DatabaseCommands {
     static let definitions: [CommandDefinition] = [
         .init(
-            name: "select", arity: 2, group: .connection, access: .nothing, form: "index",
+            name: "select", arity: 2, group: .connection, access: .nothing, syntax: "index",
             summary: "select a database, from 0 to \(DatabaseID.count - 1)"
         ) { $0.databases.select($1) },
         .init(
             name: "flushdb", arity: -1, group: .server, access: .everywhere(.drop), isBarrier: true,
-            form: "[ASYNC|SYNC]",
+            syntax: "[ASYNC|SYNC]",
             summary: "delete the keys of the selected database, except tables",
             traits: CommandTraits(operationClass: .table)
         ) { $0.databases.flush([$0.keyspace.database], $1) },
         .init(
             name: "flushall", arity: -1, group: .server, access: .everywhere(.drop),
             isBarrier: true,
-            form: "[ASYNC|SYNC]", summary: "delete the keys of all databases, except tables",
+            syntax: "[ASYNC|SYNC]", summary: "delete the keys of all databases, except tables",
             traits: CommandTraits(operationClass: .table)
         ) { $0.databases.flush(DatabaseID.all, $1) },
     ]
@@ -53,8 +53,8 @@ final class DatabaseCommands {
 
     /// Throws below format version 6. False if the command waits until the version is known.
     func areAvailable(for command: ParsedCommand) throws(DatabaseError) -> Bool {
-        if router.level >= .databases { return true }
-        guard router.knowsLevel || pipeline.isMapConfirmed else {
+        if router.formatVersion >= .databases { return true }
+        guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
             tableWaiter.confirmMap(command)
             return false
         }
@@ -78,7 +78,7 @@ final class DatabaseCommands {
                     return pipeline.postpone(command, .waitingForEarlier)
                 }
                 // Waiting for the format version could time out, and leave later commands in the wrong database.
-                if router.knowsLevel, try !areAvailable(for: command) { return }
+                if router.knowsFormatVersion, try !areAvailable(for: command) { return }
                 keyspace.database = database
             }
             if database == .zero { connection.profile.tableProbe.didSelectDatabaseZero() }

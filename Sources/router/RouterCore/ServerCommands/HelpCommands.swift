@@ -19,12 +19,12 @@ extension CommandTable {
         ) { session, _ in session.pipeline.reply { $0.integer(Int64(commands.count)) } },
         .init(
             name: "command|list", arity: -2, group: .server, access: .nothing,
-            form: "[FILTERBY MODULE|ACLCAT|PATTERN text]",
+            syntax: "[FILTERBY MODULE|ACLCAT|PATTERN text]",
             summary: "list the names of the supported commands"
         ) { $0.helpCommands.listCommands($1) },
         .init(
             name: "command|info", arity: -2, group: .server, access: .nothing,
-            form: "[name [name ...]]",
+            syntax: "[name [name ...]]",
             summary: "return the arity, flags and key positions of commands"
         ) { session, command in
             guard session.helpCommands.checkNames(command) else { return }
@@ -33,17 +33,17 @@ extension CommandTable {
         },
         .init(
             name: "command|docs", arity: -2, group: .server, access: .nothing,
-            form: "[name [name ...]]",
+            syntax: "[name [name ...]]",
             summary: "return command documentation, as shown by redis-cli"
         ) { $0.helpCommands.documentCommands($1) },
         .init(
             name: "command|getkeys", arity: -3, group: .server, access: .nothing,
-            form: "command [argument [argument ...]]",
+            syntax: "command [argument [argument ...]]",
             summary: "extract the key and table names from a given command"
         ) { $0.helpCommands.findKeys($1, hasFlags: false) },
         .init(
             name: "command|getkeysandflags", arity: -3, group: .server, access: .nothing,
-            form: "command [argument [argument ...]]",
+            syntax: "command [argument [argument ...]]",
             summary: "return the keys and tables of a command, with access flags"
         ) { $0.helpCommands.findKeys($1, hasFlags: true) },
         .init(
@@ -67,7 +67,7 @@ extension CommandSpec {
     /// The command's usage line.
     fileprivate var usage: String {
         let name = name.uppercased().split(separator: "|").last!
-        return form.isEmpty ? String(name) : "\(name) \(form)"
+        return syntax.isEmpty ? String(name) : "\(name) \(syntax)"
     }
 }
 
@@ -123,7 +123,7 @@ struct HelpCommands {
     fileprivate func listCommands(_ command: ParsedCommand) {
         guard var specs = filteredCommands(command) else { return }
         // kvctl 0.4 relies on XINFO if it is listed, but before format version 7 a leader may lack it.
-        if router.knowsLevel, router.level < .keyIntrospection {
+        if router.knowsFormatVersion, router.formatVersion < .keyIntrospection {
             specs.removeAll { $0.name.hasPrefix("xinfo") }
         }
         pipeline.reply { writer in
@@ -178,10 +178,10 @@ struct HelpCommands {
                 if hasFlags { writer.array(count: 2) }
                 writer.bulk(command[2 + position])
                 guard hasFlags else { continue }
-                let rights = spec.rights(onName: number, of: inner)
-                let flags = Self.flags.filter { rights.contains($0.right) }
+                let permissions = spec.permissions(onName: number, of: inner)
+                let flags = Self.flags.filter { permissions.contains($0.right) }
                 writer.set(count: 1 + flags.count)
-                writer.simple(rights == .read ? "RO" : "RW")
+                writer.simple(permissions == .read ? "RO" : "RW")
                 for flag in flags { writer.simple(flag.name) }
             }
         }
@@ -210,7 +210,7 @@ struct HelpCommands {
             writer.bulk("group")
             writer.bulk(spec.group.rawValue)
             writer.bulk("arguments")
-            writer.arguments(CommandArgument.parse(spec.form))
+            writer.arguments(CommandArgument.parse(spec.syntax))
             if subcommands.isEmpty { continue }
             writer.bulk("subcommands")
             write(docsOf: subcommands, &writer)

@@ -8,7 +8,7 @@ extension CommandTable {
     static let infoCommands: [CommandDefinition] = [
         .init(
             name: "info", arity: -1, group: .server, access: .allNames,
-            form: "[section [section ...]]",
+            syntax: "[section [section ...]]",
             summary: "return statistics of this router"
         ) { $0.infoCommands.reportInfo($1) },
         .init(

@@ -11,7 +11,7 @@ extension CommandTable {
         + [
             CommandDefinition(
                 name: "slowlog|get", arity: -2, group: .server, access: .role(.viewer),
-                form: "[count]",
+                syntax: "[count]",
                 summary:
                     "return the latest slow log entries: id, time, microseconds, command, client"
             ) { $0.latencyCommands.listSlowCommands($1) },
@@ -33,7 +33,7 @@ extension CommandTable {
         + container("latency", .server, "inspect command latency") + [
             CommandDefinition(
                 name: "latency|histogram", arity: -2, group: .server, access: .nothing,
-                form: "[kind [kind ...]]",
+                syntax: "[kind [kind ...]]",
                 summary:
                     "return cumulative latency histograms: get, put, delete, list, table, other"
             ) { $0.latencyCommands.listHistograms($1) },
@@ -42,11 +42,12 @@ extension CommandTable {
                 summary: "always returns an empty list: latency events are not recorded"
             ) { session, _ in session.pipeline.reply { $0.array(count: 0) } },
             CommandDefinition(
-                name: "latency|history", arity: 3, group: .server, access: .nothing, form: "event",
+                name: "latency|history", arity: 3, group: .server, access: .nothing,
+                syntax: "event",
                 summary: "always returns an empty list: latency events are not recorded"
             ) { session, _ in session.pipeline.reply { $0.array(count: 0) } },
             CommandDefinition(
-                name: "latency|graph", arity: 3, group: .server, access: .nothing, form: "event",
+                name: "latency|graph", arity: 3, group: .server, access: .nothing, syntax: "event",
                 summary: "not supported: latency events are not recorded"
             ) { session, command in
                 let event = command.text(2).prefix(32)
@@ -56,7 +57,7 @@ extension CommandTable {
             },
             CommandDefinition(
                 name: "latency|reset", arity: -2, group: .server, access: .nothing,
-                form: "[event [event ...]]",
+                syntax: "[event [event ...]]",
                 summary: "always returns 0: latency events are not recorded"
             ) { session, _ in session.pipeline.reply { $0.integer(0) } },
             CommandDefinition(

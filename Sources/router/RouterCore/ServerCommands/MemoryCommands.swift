@@ -13,7 +13,7 @@ extension CommandTable {
             CommandDefinition(
                 name: "memory|usage", arity: -3, group: .server,
                 access: .names(.read), keyPosition: 2,
-                isBarrier: true, form: "key [SAMPLES count]",
+                isBarrier: true, syntax: "key [SAMPLES count]",
                 summary:
                     "return the size in bytes of a key and its value; for a table, an estimate"
                     + " from its first records",
@@ -97,7 +97,7 @@ final class MemoryCommands {
         let id = CommandTable.find(command)!
         if keyspace.isTable(command[2]) {
             scans.estimateSize(of: command.bytes(2), samples: samples, id)
-        } else if router.level >= .keyIntrospection, keyspace.keyRoute(command[2]) != nil {
+        } else if router.formatVersion >= .keyIntrospection, keyspace.keyRoute(command[2]) != nil {
             measureAtLeader(command, id, samples: samples)
         } else {
             dispatcher.run(command, .keyMemoryUsage) { _ in }

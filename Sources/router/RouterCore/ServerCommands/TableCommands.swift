@@ -11,7 +11,7 @@ extension CommandTable {
             name: "kv.create", arity: -2, group: .rangekeeper,
             access: .names(.create),
             keyPosition: 1, isBarrier: true,
-            form:
+            syntax:
                 "table [PARTITION RANGE|HASH] [ENGINE LSM|BTREE] [REPLICAS n] [VRANGES n] "
                 + "[ACKS LEADER|MAJORITY|ALL] [CONSISTENCY LEADER|QUORUM] [WRITE w] [READ r] "
                 + "[CONFLICTS LAST|KEEP] [SLOPPY] [WEAK] [SPLIT key [key ...]] [IFMISSING]",
@@ -19,14 +19,14 @@ extension CommandTable {
         ) { $0.tableCommands.create($1) },
         .init(
             name: "kv.drop", arity: 2, group: .rangekeeper, access: .names(.drop),
-            keyPosition: 1, isBarrier: true, form: "table",
+            keyPosition: 1, isBarrier: true, syntax: "table",
             summary: "drop a table with all its records",
             traits: CommandTraits(operationClass: .table)
         ) { $0.tableCommands.dropOne($1) },
         .init(
             name: "kv.describe", arity: 2, group: .rangekeeper,
             access: .names(.read), keyPosition: 1,
-            form: "table",
+            syntax: "table",
             summary: "describe a table: partitioning, engine, replicas, shards, groups"
         ) { $0.tableCommands.describe($1) },
         .init(
@@ -79,7 +79,7 @@ final class TableCommands {
         guard Limits.isValidTableName(command[1]) else { return pipeline.reply(.invalidTableName) }
         var partition: String?
         var ranges: UInt16?
-        var isLed = true
+        var isRaftGroup = true
         var options = QuorumTableOptions()
         var engine = EngineKind.lsm
         var replicas: UInt8?
@@ -110,8 +110,8 @@ final class TableCommands {
                     return refuse("PARTITION must be RANGE or HASH")
                 }
             } else if command.argument(position, is: "CONSISTENCY") {
-                isLed = command.argument(value, is: "LEADER")
-                guard isLed || command.argument(value, is: "QUORUM") else {
+                isRaftGroup = command.argument(value, is: "LEADER")
+                guard isRaftGroup || command.argument(value, is: "QUORUM") else {
                     return refuse("CONSISTENCY must be LEADER or QUORUM")
                 }
             } else if command.argument(position, is: "ENGINE") {
@@ -156,21 +156,23 @@ final class TableCommands {
             }
             position += 2
         }
-        let isHash = partition.map { $0 == "HASH" } ?? !isLed
-        guard isLed || isHash else { return refuse("CONSISTENCY QUORUM requires PARTITION HASH") }
-        guard isLed || !hasAcks else {
+        let isHash = partition.map { $0 == "HASH" } ?? !isRaftGroup
+        guard isRaftGroup || isHash else {
+            return refuse("CONSISTENCY QUORUM requires PARTITION HASH")
+        }
+        guard isRaftGroup || !hasAcks else {
             return refuse(
                 "ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE"
             )
         }
-        guard !isLed || options == QuorumTableOptions() else {
+        guard !isRaftGroup || options == QuorumTableOptions() else {
             return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")
         }
         guard isHash || ranges == nil else { return refuse("VRANGES requires PARTITION HASH") }
         guard !isHash || splits.isEmpty else { return refuse("SPLIT requires PARTITION RANGE") }
-        if !isLed, let replicas {
+        if !isRaftGroup, let replicas {
             do throws(DatabaseError) {
-                _ = try options.terms(copies: Int(replicas))
+                _ = try options.policy(copies: Int(replicas))
             } catch {
                 return pipeline.reply(error)
             }
@@ -199,7 +201,7 @@ final class TableCommands {
         guard acks == .majority || router.knowsRequestLevels else {
             return pipeline.reply(.needsFormatVersion4)
         }
-        guard isLed || router.knowsQuorumTables else {
+        guard isRaftGroup || router.knowsQuorumTables else {
             return pipeline.reply(Self.needsFormatVersion5)
         }
         let partitioning: Partitioning =
@@ -210,7 +212,7 @@ final class TableCommands {
             .create(
                 name: command.text(1), partitioning: partitioning, engine: engine,
                 replicas: replicas, splitPoints: splits, ifMissing: ifMissing, acks: acks,
-                quorum: isLed ? nil : options)
+                quorum: isRaftGroup ? nil : options)
         ) { [unowned self] slot, error in
             guard let error, error.code == .tableExists, ifMissing else {
                 return pipeline.complete(slot, as: .table, error.map(pipeline.failure(ofCreation:)))
@@ -251,7 +253,7 @@ final class TableCommands {
         pipeline.postpone(command, .working)
         let slot = pipeline.openSlot(id)
         controllerRequests.send(
-            request, needing: id.spec.rights(onName: 0), for: pipeline.destination(slot, 0)
+            request, needing: id.spec.permissions(onName: 0), for: pipeline.destination(slot, 0)
         ) { completion(slot, $0) }
     }
 
@@ -263,7 +265,7 @@ final class TableCommands {
         }
         // kvctl 0.4 takes whatever this command describes for a table.
         let mayBeHash =
-            router.level >= .keyIntrospection && !connection.profile.tableProbe.isProbing
+            router.formatVersion >= .keyIntrospection && !connection.profile.tableProbe.isProbing
             && pagedHashTables.mayExist(command[1])
         if mayBeHash, !pipeline.replies.ring.isEmpty {
             return pipeline.postpone(command, .waitingForEarlier)
@@ -375,18 +377,18 @@ extension QuorumPolicy {
 
 extension RESPWriter {
     /// What KV.DESCRIBE tells of a quorum table: `QuorumPolicy.pairCount` pairs.
-    fileprivate mutating func pairs(of terms: QuorumPolicy) {
+    fileprivate mutating func pairs(of policy: QuorumPolicy) {
         bulk("consistency")
         bulk("QUORUM")
         bulk("write")
-        integer(Int64(terms.writes))
+        integer(Int64(policy.writes))
         bulk("read")
-        integer(Int64(terms.reads))
+        integer(Int64(policy.reads))
         bulk("conflicts")
-        bulk(terms.conflicts == .keep ? "KEEP" : "LAST")
+        bulk(policy.conflicts == .keep ? "KEEP" : "LAST")
         bulk("sloppy")
-        integer(terms.isSloppy ? 1 : 0)
+        integer(policy.isSloppy ? 1 : 0)
         bulk("weak")
-        integer(terms.isWeak ? 1 : 0)
+        integer(policy.isWeak ? 1 : 0)
     }
 }

@@ -20,7 +20,7 @@ extension CommandTable {
             },
             CommandDefinition(
                 name: "wait", arity: 3, group: .generic, access: .nothing, isBarrier: true,
-                form: "replicas milliseconds",
+                syntax: "replicas milliseconds",
                 summary: "return the minimum number of other replicas that have all earlier writes"
             ) { session, command in
                 guard session.topologyCommands.checkWait(command) else { return }
@@ -29,7 +29,7 @@ extension CommandTable {
             },
             CommandDefinition(
                 name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
-                form: "local replicas milliseconds",
+                syntax: "local replicas milliseconds",
                 summary:
                     "like WAIT, but for durable writes; returns the number of local and of replica copies on disk"
             ) { session, command in
@@ -45,9 +45,9 @@ extension CommandTable {
         + [
             ("cluster", -2, "subcommand"), ("readonly", 1, ""), ("readwrite", 1, ""),
             ("asking", 1, ""),
-        ].map { name, arity, form in
+        ].map { name, arity, syntax in
             CommandDefinition(
-                name: name, arity: arity, group: .cluster, access: .nothing, form: form,
+                name: name, arity: arity, group: .cluster, access: .nothing, syntax: syntax,
                 summary:
                     "not supported: this is not a Redis Cluster; connect as to a standalone server"
             ) { session, _ in

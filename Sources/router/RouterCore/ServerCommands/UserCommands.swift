@@ -35,16 +35,16 @@ extension CommandTable {
             },
             CommandDefinition(
                 name: "acl|getuser", arity: 3, group: .server, access: .clients(.viewer),
-                form: "user", summary: "return a user's permissions, or nil"
+                syntax: "user", summary: "return a user's permissions, or nil"
             ) { $0.userCommands.describeUser($1) },
             CommandDefinition(
-                name: "acl|cat", arity: -2, group: .server, access: .nothing, form: "[category]",
+                name: "acl|cat", arity: -2, group: .server, access: .nothing, syntax: "[category]",
                 summary: "list the command categories, or the commands in one category"
             ) { $0.userCommands.listCategories($1) },
         ]
         + [("setuser", "user [rule [rule ...]]"), ("deluser", "user [user ...]")].map {
             CommandDefinition(
-                name: "acl|\($0.0)", arity: -3, group: .server, access: .nothing, form: $0.1,
+                name: "acl|\($0.0)", arity: -3, group: .server, access: .nothing, syntax: $0.1,
                 summary: "not supported: manage users with kvctl user"
             ) { session, _ in
                 session.pipeline.reply(
@@ -73,11 +73,11 @@ private struct ShownUser {
     var keys: String {
         rules.map { rule in
             let pattern = String(decoding: rule.pattern.bytes, as: UTF8.self)
-            guard rule.rights != .all else { return "~\(pattern)" }
+            guard rule.permissions != .all else { return "~\(pattern)" }
             let letters: [(TablePermissions, String)] = [
                 (.read, "R"), (.write, "W"), (.create, "C"), (.drop, "D"),
             ]
-            let own = letters.filter { rule.rights.contains($0.0) }.map(\.1).joined()
+            let own = letters.filter { rule.permissions.contains($0.0) }.map(\.1).joined()
             return "%\(own)~\(pattern)"
         }.joined(separator: " ")
     }

@@ -88,7 +88,7 @@ final class Connection {
     // MARK: Permissions
 
     func mayRead(_ name: Bytes) -> Bool {
-        isFree || account?.rights.cover(.read, on: name) ?? false
+        isFree || account?.permissions.cover(.read, on: name) ?? false
     }
 
     var readableTables: [ClusterMap.NamedTable] {
@@ -110,8 +110,8 @@ final class Connection {
             for (number, position) in id.definition.spec.keyPositions(of: command).enumerated() {
                 let wanted =
                     id.traits.handler == .program
-                    ? id.definition.spec.rights(onName: number, of: command)
-                    : id.definition.spec.rights(onName: number)
+                    ? id.definition.spec.permissions(onName: number, of: command)
+                    : id.definition.spec.permissions(onName: number)
                 if let denial = denial(of: wanted, on: command[position]) { return denial }
             }
             return nil
@@ -119,11 +119,12 @@ final class Connection {
     }
 
     func denial(of wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Denial? {
-        isFree || account?.rights.cover(wanted, on: name) ?? false ? nil : .key(Bytes(name), wanted)
+        isFree || account?.permissions.cover(wanted, on: name) ?? false
+            ? nil : .key(Bytes(name), wanted)
     }
 
     func hasEverywhere(_ wanted: TablePermissions) -> Bool {
-        isFree || account?.rights.everywhere.isSuperset(of: wanted) == true
+        isFree || account?.permissions.everywhere.isSuperset(of: wanted) == true
     }
 
     /// For a command that was accepted earlier, and is about to be sent again or to continue.
@@ -135,6 +136,6 @@ final class Connection {
         }
         let variant = CommandID(rawValue: id.definition.variantIDs.lowerBound + UInt16(index))
         return denial(
-            of: variant.spec.rights(onName: 0), on: command[id.definition.spec.keyPosition])
+            of: variant.spec.permissions(onName: 0), on: command[id.definition.spec.keyPosition])
     }
 }

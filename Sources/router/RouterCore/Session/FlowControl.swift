@@ -67,7 +67,7 @@ public struct FlowControl {
             || replies.stashedBytes > stashBytesMax
     }
 
-    static func hasRoom(_ replies: ReplyQueue) -> Bool {
+    static func hasSpace(_ replies: ReplyQueue) -> Bool {
         replies.ring.count <= slotsMax / 2 && replies.ring.weight <= weightMax / 2
             && replies.stashedBytes <= stashBytesMax
     }

@@ -5,7 +5,7 @@ import ShardCore
 
 /// Takes the response to an operation, whether a node or the router itself has produced it.
 protocol ResponseReceiver: AnyObject {
-    func receive(_ destination: Destination, _ answer: OperationAnswer)
+    func receive(_ destination: Destination, _ response: OperationResponse)
     func receive(_ destination: Destination, _ error: DatabaseError)
 }
 
@@ -139,8 +139,8 @@ final class Pipeline {
     }
 
     /// Completes an operation that no node responds to, before this call returns.
-    func respond(_ destination: Destination, _ answer: OperationAnswer) {
-        delegate?.receive(destination, answer)
+    func respond(_ destination: Destination, _ response: OperationResponse) {
+        delegate?.receive(destination, response)
     }
 
     func respond(_ destination: Destination, _ error: DatabaseError) {
@@ -364,7 +364,7 @@ final class Pipeline {
         if hasPendingCommands { markResumable() }
         switch mode {
         case .waitingForEarlier where replies.ring.isEmpty: markResumable()
-        case .congested where FlowControl.hasRoom(replies): markResumable()
+        case .congested where FlowControl.hasSpace(replies): markResumable()
         case .working where replies.ring.isEmpty:
             endScan()
             deferred.discard()
@@ -382,7 +382,7 @@ final class Pipeline {
         switch mode {
         // A replayed scan leaves its state behind.
         case .waitingForEarlier where replies.ring.isEmpty: endScan()
-        case .congested where FlowControl.hasRoom(replies):
+        case .congested where FlowControl.hasSpace(replies):
             guard !hasTooManyUnread else {
                 watchReader()
                 return false

@@ -98,7 +98,7 @@ final class CallRecorder {
             clientName: Bytes(connection.profile.shortName), user: connection.userName)
         let slow = router.core.slowOperation(of: destination)
         let table = map.tables[slow?.table ?? slot.table]?.name ?? ""
-        entry.table = table == Table.ofNames ? "" : table
+        entry.table = table == Table.keyspace ? "" : table
         // A routed key begins with the two bytes of its virtual range.
         entry.key = Bytes(router.answeredKey.dropFirst(2).prefix(RequestRouter.keyBytesMax))
         if let slow {

@@ -30,8 +30,8 @@ struct ErrorStatistics {
     }
 
     mutating func record(_ word: String) {
-        let hasRoom = counts[word] != nil || counts.count < Self.wordsMax
-        counts[hasRoom ? word : Self.fallback, default: 0] += 1
+        let hasSpace = counts[word] != nil || counts.count < Self.wordsMax
+        counts[hasSpace ? word : Self.fallback, default: 0] += 1
     }
 
     /// EXEC replies with a null then, but earlier releases counted it, and monitoring may rely on that.

@@ -103,7 +103,7 @@ struct DividedBlock: Sendable {
             plan.withKey(of: step) { map.route(tableNamed: name, key: $0) }
         }
         route?.acks = step.route.acks
-        return route?.isLed == true ? route : nil
+        return route?.isRaftGroup == true ? route : nil
     }
 
     private mutating func divide(_ routed: [(step: Int, route: ClusterMap.Route)]) -> [Request] {
@@ -141,21 +141,21 @@ struct DividedBlock: Sendable {
         _ part: UInt32, _ payload: UnsafeRawBufferPointer, isOnAllReplicas: Bool = false
     ) {
         let steps = end(part)
-        guard let answers = try? TransactionAnswer.list(payload), answers.count == steps.count
+        guard let responses = try? TransactionResponse.list(payload), responses.count == steps.count
         else { return fail(steps, Self.invalidResponse) }
-        for (step, answer) in zip(steps, answers) {
+        for (step, response) in zip(steps, responses) {
             mayHaveApplied = true
             // A write has been applied, so its result is kept in any case.
             guard
-                plan.steps[step].isWrite || answer.payload.isEmpty
-                    || payloads.count + answer.payload.count <= valueBytesMax
+                plan.steps[step].isWrite || response.payload.isEmpty
+                    || payloads.count + response.payload.count <= valueBytesMax
             else {
                 fail([step], Self.valuesTooLarge)
                 continue
             }
             results[step] = StepResult(
-                error: answer.error, found: answer.found, sequencer: answer.sequencer,
-                isOnAllReplicas: isOnAllReplicas, payload: keep(answer.payload))
+                error: response.error, found: response.found, sequencer: response.sequencer,
+                isOnAllReplicas: isOnAllReplicas, payload: keep(response.payload))
             unansweredCount -= 1
         }
     }
@@ -187,17 +187,17 @@ struct DividedBlock: Sendable {
     }
 
     /// Calls `body` with a result for each operation, in the order of the plan. Precondition: it is finished.
-    func withAnswers<R>(
-        _ body: ([(answer: TransactionAnswer, isOnAllReplicas: Bool)]) -> R
+    func withResponses<R>(
+        _ body: ([(answer: TransactionResponse, isOnAllReplicas: Bool)]) -> R
     ) -> R {
         precondition(isFinished)
         return payloads.withUnsafeBytes { bytes in
             body(
                 results.map { result in
-                    let answer = TransactionAnswer(
+                    let response = TransactionResponse(
                         error: result.error, found: result.found, sequencer: result.sequencer,
                         payload: UnsafeRawBufferPointer(rebasing: bytes[result.payload]))
-                    return (answer, result.isOnAllReplicas)
+                    return (response, result.isOnAllReplicas)
                 })
         }
     }

@@ -63,17 +63,18 @@ final class DividedBlockExecutor {
     }
 
     func receive(
-        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+        _ destination: Destination, _ response: OperationResponse,
+        to receiver: some ResponseReceiver
     ) {
         let part = destination.part
-        if let error = answer.error == .staleEpoch ? obstacleToRetry : answer.databaseError {
+        if let error = response.error == .staleEpoch ? obstacleToRetry : response.databaseError {
             block!.fail(part, error)
-        } else if answer.error == .staleEpoch {
+        } else if response.error == .staleEpoch {
             let requests = block!.reroute(part, in: router.core.map)
             guard requests.isEmpty else { return send(requests, destination.slot) }
         } else {
             block!.commit(
-                part, answer.payload, isOnAllReplicas: answer.holders == .all)
+                part, response.payload, isOnAllReplicas: response.holders == .all)
         }
         if block!.isFinished { finish(to: receiver) }
     }
@@ -95,19 +96,20 @@ final class DividedBlockExecutor {
         let block = self.block!
         (slot, self.block, account) = (nil, nil, nil)
         if let error = block.failure { return pipeline.abortTransaction(error) }
-        block.withAnswers { results in
+        block.withResponses { results in
             plans.commit(
-                results.map { OperationAnswer($0.answer, isOnAllReplicas: $0.isOnAllReplicas) },
+                results.map { OperationResponse($0.answer, isOnAllReplicas: $0.isOnAllReplicas) },
                 to: receiver)
         }
     }
 }
 
-extension OperationAnswer {
-    fileprivate init(_ answer: TransactionAnswer, isOnAllReplicas: Bool) {
+extension OperationResponse {
+    fileprivate init(_ response: TransactionResponse, isOnAllReplicas: Bool) {
         self.init(
-            error: answer.error, flags: answer.found ? .found : [], sequencer: answer.sequencer,
-            payload: answer.payload)
+            error: response.error, flags: response.found ? .found : [],
+            sequencer: response.sequencer,
+            payload: response.payload)
         if isOnAllReplicas { flags.insert(.byAll) }
     }
 }

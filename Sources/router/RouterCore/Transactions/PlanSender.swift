@@ -22,7 +22,7 @@ final class PlanSender {
 
     /// Sends the plan as one atomic operation, or responds with its obstacle.
     func submit(_ plan: TransactionPlan, _ destination: Destination, needsOneGroup: Bool = true) {
-        if needsOneGroup, router.level >= .colocation {
+        if needsOneGroup, router.formatVersion >= .colocation {
             router.links.observe(plan, in: router.core.map) { connection.clientDescription }
         }
         if let obstacle = plan.obstacle {
@@ -69,18 +69,20 @@ final class PlanSender {
     }
 
     /// Ends a transaction that has committed, and passes on the responses to its planned operations.
-    func commit(_ answers: [OperationAnswer], to receiver: some ResponseReceiver) {
+    func commit(_ responses: [OperationResponse], to receiver: some ResponseReceiver) {
         let steps = transaction.steps
-        writeHeader(answers)
-        for (step, answer) in zip(steps, answers) { receiver.receive(step.destination, answer) }
+        writeHeader(responses)
+        for (step, response) in zip(steps, responses) {
+            receiver.receive(step.destination, response)
+        }
     }
 
     /// Ends a transaction that has no operation to send.
     func commitEmpty() { writeHeader([]) }
 
-    private func writeHeader(_ answers: [OperationAnswer]) {
+    private func writeHeader(_ replies: [OperationResponse]) {
         let (slot, count) = (pipeline.replies.ring.head, transaction.count)
-        let responses = transaction.responseCharges(sizes: answers.lazy.map { $0.payload.count })
+        let responses = transaction.responseCharges(sizes: replies.lazy.map { $0.payload.count })
         for (charge, table) in responses { usage.chargeQuotas(charge, table: table) }
         transaction.reset()
         pipeline.recorder.transactionDidCommit()

@@ -144,27 +144,28 @@ final class TransactionEvaluator {
     // MARK: Responses
 
     func receive(
-        _ destination: Destination, _ answer: OperationAnswer, to receiver: some ResponseReceiver
+        _ destination: Destination, _ response: OperationResponse,
+        to receiver: some ResponseReceiver
     ) {
         let hasPlan = pending!.plan != nil
         programSender.shareExecutionTime(
             of: destination, with: pending!.slots)
         do throws(DatabaseError) {
-            switch answer.error {
+            switch response.error {
             case nil: break
             // Its keys may be in several shards now.
             case .staleEpoch where need != .required: return pipeline.startOver()
-            case .staleEpoch: return retry(destination, after: answer.databaseError!)
+            case .staleEpoch: return retry(destination, after: response.databaseError!)
             case .tableNotFound where hasPlan: throw DroppedTables.tryAgain
-            case .tooLarge: return didFail(answer.databaseError!)
-            default: throw answer.databaseError!
+            case .tooLarge: return didFail(response.databaseError!)
+            default: throw response.databaseError!
             }
-            var answers = hasPlan ? try answer.parts() : [answer]
-            guard let last = answers.popLast() else { throw ProgramSender.invalidReplyCount }
+            var responses = hasPlan ? try response.parts() : [response]
+            guard let last = responses.popLast() else { throw ProgramSender.invalidReplyCount }
             if hasPlan { charge(.response(bytes: last.payload.count)) }
             let result = try ProgramResult(last.payload)
             switch result.ending {
-            case .finished: try commit(result, planned: answers, to: receiver)
+            case .finished: try commit(result, planned: responses, to: receiver)
             case .conflict: pipeline.abortTransaction(nil)
             // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
             case .failed(let error): didFail(error, isFinal: error.code != .refused)
@@ -177,18 +178,18 @@ final class TransactionEvaluator {
     }
 
     private func commit(
-        _ result: ProgramResult, planned answers: [OperationAnswer],
+        _ result: ProgramResult, planned responses: [OperationResponse],
         to receiver: some ResponseReceiver
     )
         throws(DatabaseError)
     {
         let pending = self.pending!
         guard result.replies.count == pending.commands.count,
-            answers.count == transaction.steps.count
+            responses.count == transaction.steps.count
         else { throw ProgramSender.invalidReplyCount }
         reset()
         programSender.forgetClaim()
-        plans.commit(answers, to: receiver)
+        plans.commit(responses, to: receiver)
         for message in pending.messages {
             pubSub.publish(
                 message.payload, to: message.channel, isSharded: message.isSharded,

@@ -37,7 +37,7 @@ extension CommandTable {
         .init(
             name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
-            lastKeyPosition: -1, needsLoggedUpdates: true, isBarrier: true, form: "key [key ...]",
+            lastKeyPosition: -1, needsLoggedUpdates: true, isBarrier: true, syntax: "key [key ...]",
             summary: "abort the next EXEC if one of the keys changes",
             afterMulti: .reject("WATCH inside MULTI is not allowed"),
             traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
@@ -102,8 +102,8 @@ final class TransactionExecutor {
         case .reject(let message): pipeline.reply(DatabaseError(.invalidRequest, message))
         // Until the format version is known, commands that depend on it are queued, and EXEC waits for it.
         case .queue
-        where keyspace.isBarrier(command, id) && (router.knowsLevel || !id.traits.scansHash)
-            && (id.traits.handler != .exchange || router.level < .tableSwaps):
+        where keyspace.isBarrier(command, id) && (router.knowsFormatVersion || !id.traits.scansHash)
+            && (id.traits.handler != .exchange || router.formatVersion < .tableSwaps):
             refuse(.refusedInTransaction(id.spec))
         case .queue where databases.selectsAnother(command, id):
             refuse(DatabaseCommands.spansDatabases)
@@ -111,7 +111,8 @@ final class TransactionExecutor {
         where id.traits.deletesKeys && command.names.contains { keyspace.isTable(command[$0]) }:
             refuse(.dropInTransaction)
         // MULTI itself was accepted, since a library might ignore its error and send commands that then run unguarded.
-        case .queue where router.knowsLevel && !router.hasPlainKeys: refuse(.needsFormatVersion2)
+        case .queue where router.knowsFormatVersion && !router.hasPlainKeys:
+            refuse(.needsFormatVersion2)
         case .queue:
             guard transaction.append(command) else {
                 refuse(.transactionTooLarge)
@@ -165,7 +166,7 @@ final class TransactionExecutor {
         guard databases.admitsTransaction() else { return }
         let need = evaluation.need(of: transaction.commands)
         let isEvaluated = need != nil
-        guard !isEvaluated || router.level >= .programs else {
+        guard !isEvaluated || router.formatVersion >= .programs else {
             return pipeline.reject(ProgramExecutor.needsFormatVersion6)
         }
         guard !isEvaluated || router.core.map.table(of: keyspace.database) != nil else {
@@ -214,21 +215,21 @@ final class TransactionExecutor {
     }
 
     /// Handles the response to a plan that was sent to one group.
-    func receive(_ answer: OperationAnswer, to receiver: some ResponseReceiver) {
-        switch answer.error {
+    func receive(_ response: OperationResponse, to receiver: some ResponseReceiver) {
+        switch response.error {
         case nil: break
         case .staleEpoch: return pipeline.startOver()
-        case .isTable: return tableWaiter.awaitTableOfHash(answer.databaseError?.table ?? .none)
+        case .isTable: return tableWaiter.awaitTableOfHash(response.databaseError?.table ?? .none)
         case .conditionFailed:
             // Another client has changed a watched key.
             return pipeline.abortTransaction(nil)
         case .hasPages:
             guard let error = evaluation.planDidMeetPagedHash() else { return pipeline.startOver() }
             return pipeline.abortTransaction(error)
-        default: return pipeline.abortTransaction(answer.databaseError)
+        default: return pipeline.abortTransaction(response.databaseError)
         }
         do throws(DatabaseError) {
-            let parts = try answer.parts()
+            let parts = try response.parts()
             guard parts.count == transaction.steps.count else {
                 throw DatabaseError(
                     .malformed,

@@ -167,7 +167,7 @@ struct TransactionPlan: Sendable {
         func place() -> Place {
             Place(table: route.table, key: Bytes(key), shard: route.location.shard)
         }
-        guard route.isLed else {
+        guard route.isRaftGroup else {
             if obstacle == nil { (self.route, obstacle) = (route, .leaderless(place())) }
             (hasQuorumTable, isComplete) = (true, false)
             return false

@@ -84,7 +84,7 @@ final class PasswordChecks {
     }
 
     private func refuse(_ asker: Asker, after delay: Nanoseconds) {
-        loop.schedule(after: delay) { if asker.isWaiting() { asker.answer(nil) } }
+        loop.schedule(after: delay) { if asker.isWaiting() { asker.response(nil) } }
     }
 
     private func code(of password: Bytes, _ secret: Secret, _ user: String) -> Bytes {
@@ -171,7 +171,7 @@ final class PasswordChecks {
     private func finish(_ question: Question, match: Bytes?) {
         gate.record(question.attempt, match: match, now: loop.now)
         for asker in gate.removeAskers(of: question.attempt) where asker.isWaiting() {
-            asker.answer(match)
+            asker.response(match)
         }
     }
 }

@@ -36,11 +36,11 @@ final class RefusedClients: TCPConnectionDelegate {
             }
         }
         connection.accept(security, plain: true)
-        answer(connection, after: Self.silenceMax)
+        respond(connection, after: Self.silenceMax)
         loop.schedule(after: Self.lifetimeMax) { [weak connection] in connection?.close() }
     }
 
-    private func answer(_ connection: TCPConnection, after delay: Nanoseconds) {
+    private func respond(_ connection: TCPConnection, after delay: Nanoseconds) {
         loop.schedule(after: delay) { [weak connection] in
             connection?.closeAfterWrites(Self.reply, linger: Self.linger)
         }
@@ -48,7 +48,7 @@ final class RefusedClients: TCPConnectionDelegate {
 
     func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer) {
         connection.pauseReading()
-        answer(connection, after: .zero)
+        respond(connection, after: .zero)
     }
 
     func connectionDidConnect(_ connection: TCPConnection) {}

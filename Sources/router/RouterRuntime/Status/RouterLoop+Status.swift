@@ -37,7 +37,8 @@ extension RouterLoop {
                 isOpen: router.core.isOpen($0.node), silence: $0.silence(at: router.now))
         }
         return RouterReadiness(
-            map: router.core.map, links: links, reachesActiveController: controllers.hearsActing)
+            map: router.core.map, links: links,
+            reachesActiveController: controllers.hearsActiveController)
     }
 
     func publishStatus() {
@@ -78,7 +79,7 @@ extension RouterLoop {
         controllers.send(router.meter.takeReport())
         router.reportUsage()
         router.reportLatencies()
-        usage.answers.record(
+        usage.responses.record(
             ResponseHistory.Counts(router.statistics, options.requestDurations),
             uptime: router.now - router.startTime,
             clock: EventLoop.wallClockNanoseconds() / 1_000_000)

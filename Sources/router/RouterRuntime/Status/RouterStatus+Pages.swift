@@ -65,7 +65,7 @@ extension UsageReport {
             + ",\"tables\":[\(tables.joined(separator: ","))]"
             + ",\"other_tables\":{\(self.tables.rest.json)}"
             + ",\"clients\":[\(clients.joined(separator: ","))]"
-            + ",\"other_clients\":{\(self.clients.rest.json)},\"answers\":\(answers.json)"
+            + ",\"other_clients\":{\(self.clients.rest.json)},\"answers\":\(responses.json)"
     }
 }
 

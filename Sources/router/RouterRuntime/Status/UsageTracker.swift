@@ -19,7 +19,7 @@ struct UsageTracker {
     private var span: UsageSpan
     /// The table names in the last report, so that a dropped table keeps its name as long as it has a line.
     private var reportedNames: [TableID: String] = [:]
-    var answers = ResponseHistory()
+    var responses = ResponseHistory()
 
     init(now: Instant) { span = UsageSpan(now: now) }
 
@@ -39,7 +39,7 @@ struct UsageTracker {
         clients.turn()
         users.turn()
         uses.turn()
-        answers.turn()
+        responses.turn()
     }
 
     mutating func report(now: Instant, busy: UInt64, _ name: (TableID) -> String?) -> UsageReport {
@@ -59,7 +59,7 @@ struct UsageTracker {
         return UsageReport(
             span: span.length(at: now), busy: span.busy(busy),
             tables: (lines, tables.rest), clients: clients.busiest(Self.linesMax),
-            tablesOfClients: used, answers: answers,
+            tablesOfClients: used, responses: responses,
             // A former name may be that of another table by now, and two series must not have one.
             tableSums: named(self.tables.largest(Self.seriesMax)),
             userSums: users.largest(Self.seriesMax))
@@ -77,7 +77,7 @@ struct UsageReport: Sendable {
     var clients: (lines: [UsageTotals<ClientKey>.Line], rest: Usage) = ([], Usage())
     /// Each list begins with the most used table.
     var tablesOfClients: [ClientKey: [String]] = [:]
-    var answers = ResponseHistory()
+    var responses = ResponseHistory()
     /// Since the start, for metrics.
     var tableSums: [TableLine] = []
     var userSums: [UsageTotals<String>.Line] = []

@@ -26,7 +26,7 @@ struct FaultTimeline {
         if condition != current { changes.append((time, condition)) }
     }
 
-    mutating func noteVoterSnapshot(at time: Instant, isAwaited: Bool) {
+    mutating func recordVoterSnapshot(at time: Instant, isAwaited: Bool) {
         if voterSnapshots.last != time { voterSnapshots.append(time) }
         if isAwaited, snapshotWaits.last != time { snapshotWaits.append(time) }
     }

@@ -80,8 +80,8 @@ public final class Workload {
     }
 
     /// A voter needs a snapshot, so `ACKS ALL` writes may be refused. `isAwaited`: one waits, and its outcome may remain unknown.
-    public func noteVoterSnapshot(isAwaited: Bool) {
-        history.faults.noteVoterSnapshot(at: host.now, isAwaited: isAwaited)
+    public func recordVoterSnapshot(isAwaited: Bool) {
+        history.faults.recordVoterSnapshot(at: host.now, isAwaited: isAwaited)
     }
 
     /// The version that all daemons have reached.

@@ -79,9 +79,9 @@ public final class MetadataInvariants {
     ) {
         stepObserver?(event, effects)
         if case .stored = event, let core = server.core.controller { checkStoredState(of: core) }
-        for case .acting(let term) in effects { didBecomeActive(server, in: term) }
+        for case .active(let term) in effects { didBecomeActive(server, in: term) }
         for case .store(let transaction, _) in effects {
-            guard let core = server.core.controller, core.isActing else { continue }
+            guard let core = server.core.controller, core.isActive else { continue }
             lastTransaction = (core.term, transaction)
         }
     }
@@ -103,7 +103,7 @@ public final class MetadataInvariants {
     }
 
     private func checkStoredState(of core: Controller) {
-        for retired in core.leftovers.retired.elements {
+        for retired in core.pendingDeletions.retired.elements {
             let placements = core.groups[retired.group]?.record.placements ?? []
             if placements.contains(where: { $0.replica == retired.replica }) {
                 recorder.fail(

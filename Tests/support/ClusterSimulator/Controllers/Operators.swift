@@ -60,7 +60,7 @@ public final class Operators {
 
     func send<Request: APIRequest>(_ request: Request) {
         let (verb, recorder) = (Request.endpoint.verb, cluster.recorder)
-        recorder.note(
+        recorder.record(
             "operator: \(verb) \(JSONValue.object(request.arguments).encoded(pretty: false))")
         pendingCount += 1
         cluster.adminConnection.send(request) { [weak self] result in
@@ -152,7 +152,7 @@ public final class Operators {
             let source = core.groups[shard.group]?.record
         else { return nil }
         var targets = core.groups.elements.map(\.record).filter {
-            $0.id != source.id && $0.engine == source.engine && $0.isLed == source.isLed
+            $0.id != source.id && $0.engine == source.engine && $0.isRaftGroup == source.isRaftGroup
         }.map(\.id.description)
         if core.groups.count < Self.groupsMax, random.chance(1, in: 8) { targets.append("new") }
         return API.Move(

@@ -74,7 +74,7 @@ public final class SimulatedController {
         else {
             return false
         }
-        return process.inspect { server.core.isActing }
+        return process.inspect { server.core.isActive }
     }
 
     /// Nil on a standby.
@@ -165,7 +165,7 @@ public final class SimulatedController {
         }
         server.core.stepObserver = { [unowned self, unowned server] event, effects in
             invariants.didStep(server, event, effects)
-            for case .decided(let text) in effects { recorder.note("\(process.name): \(text)") }
+            for case .decided(let text) in effects { recorder.record("\(process.name): \(text)") }
             if case .stored = event { holdInitialFormat(server) }
         }
     }
@@ -185,7 +185,7 @@ public final class SimulatedController {
 
     private func didApply(_ event: MetadataEvent) {
         invariants.didApply(event)
-        guard let isKillPoint, core?.isActing == true,
+        guard let isKillPoint, core?.isActive == true,
             MetadataInvariants.operations(in: event.changes).contains(where: isKillPoint)
         else { return }
         self.isKillPoint = nil
@@ -194,10 +194,10 @@ public final class SimulatedController {
 
     /// A new cluster passes each version within milliseconds, too fast for a call over the network.
     private func holdInitialFormat(_ server: ControllerServer) {
-        if server.core.controller?.isRiseHeld == true { invariants.wasFormatHeld = true }
-        guard let core = server.core.controller, core.isActing, core.rise.isFounding,
+        if server.core.controller?.isUpgradeHeld == true { invariants.wasFormatHeld = true }
+        guard let core = server.core.controller, core.isActive, core.formatUpgrade.isFounding,
             !invariants.wasFormatHeld,
-            core.level == options.initialFormat
+            core.formatVersion == options.initialFormat
         else { return }
         server.core.loop.schedule(after: .zero) { [unowned server] in
             server.requests.submit(.configure(name: "upgrade.hold", value: "on")) { _ in }

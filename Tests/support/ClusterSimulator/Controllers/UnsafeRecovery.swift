@@ -24,7 +24,7 @@ public final class UnsafeRecovery {
     /// The groups to which `tellShards` commands went, by controller term and command id.
     private var inquiries: [Term: [UInt64: GroupID]] = [:]
     /// What each group held when a reconciliation first asked.
-    private var survivingShards: [GroupID: [ShardHolding]] = [:]
+    private var survivingShards: [GroupID: [ShardInventory]] = [:]
     /// Limited, because a new controller refuses recoveries until it knows which nodes are down.
     private var controllerCrashesLeft = 5
     private var hasAddedNode = false
@@ -39,7 +39,7 @@ public final class UnsafeRecovery {
         try cluster.run(for: .seconds(10))
         try cluster.waitUntilResolved(timeout: Self.timeout) { mismatchWithMap() }
         let before = try servedRecords()
-        cluster.metadataInvariants.stepObserver = noteHoldings
+        cluster.metadataInvariants.stepObserver = recordHoldings
         defer { cluster.metadataInvariants.stepObserver = nil }
         try loseMajority(&random)
         try cluster.run(for: .seconds(10))
@@ -54,7 +54,8 @@ public final class UnsafeRecovery {
     }
 
     private var groups: [GroupStatus] {
-        cluster.core?.groups.elements.filter { $0.record.isLed && $0.record.state == .active } ?? []
+        cluster.core?.groups.elements.filter { $0.record.isRaftGroup && $0.record.state == .active }
+            ?? []
     }
 
     private func isRunning(_ kind: OperationRecord.Kind) -> Bool {
@@ -76,13 +77,13 @@ public final class UnsafeRecovery {
         let kinds: [Disturbance] = [.split, .move, .move, .merge, .cancel]
         try operators.keepWorking(
             kinds, for: .milliseconds(random.below(1_000)), pauseMillisMax: 40, &random)
-        cluster.recorder.note("\(survivor.process.name) crashes")
+        cluster.recorder.record("\(survivor.process.name) crashes")
         survivor.crash()
         try operators.keepWorking(
             kinds, for: .milliseconds(random.below(5_000)),
             pauseMillisMax: random.chance(1, in: 2) ? 40 : 400, &random)
         for node in hosts where node !== survivor {
-            cluster.recorder.note("\(node.process.name) is lost")
+            cluster.recorder.record("\(node.process.name) is lost")
             node.crash()
         }
         cluster.replicaInvariants.isPastLost = true
@@ -132,7 +133,7 @@ public final class UnsafeRecovery {
 
     // MARK: Checks
 
-    private func noteHoldings(_ event: ControllerEvent, _ effects: [ControllerEffect]) {
+    private func recordHoldings(_ event: ControllerEvent, _ effects: [ControllerEffect]) {
         for case .send(_, let batch) in effects {
             for command in batch.commands {
                 guard case .tellShards(let group) = command.action else { continue }
@@ -164,7 +165,7 @@ public final class UnsafeRecovery {
             return "operation \(record.id) (\(record.kind)) is \(record.step): \(status.note)"
         }
         for group in groups.map(\.record.id) {
-            guard let held = leaderStore(of: group)?.state.holdings else {
+            guard let held = leaderStore(of: group)?.state.inventories else {
                 return "group \(group) has no leader"
             }
             let mapped = core.shards.elements.filter { $0.group == group }
@@ -181,7 +182,7 @@ public final class UnsafeRecovery {
     private func servedRecords() throws -> Records {
         var records: Records = [:]
         for store in groups.compactMap({ leaderStore(of: $0.record.id) }) {
-            for shard in store.state.holdings.map(\.shard) {
+            for shard in store.state.inventories.map(\.shard) {
                 var table = records[shard.table] ?? [:]
                 try store.engine.scan(StorageLayout.range(store.id, shard.table, shard.range)) {
                     key, value in

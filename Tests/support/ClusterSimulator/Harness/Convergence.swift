@@ -24,8 +24,8 @@ struct Convergence {
         if let node = cluster.nodes.first(where: { $0.id == .none }) {
             return "\(node.name) has not joined"
         }
-        if core.level < cluster.configuration.controllerOptions.initialFormat {
-            return "the format version is still \(core.level.rawValue)"
+        if core.formatVersion < cluster.configuration.controllerOptions.initialFormat {
+            return "the format version is still \(core.formatVersion.rawValue)"
         }
         return core.groups.elements.isEmpty ? "there are no groups" : unfinishedWork
     }
@@ -49,10 +49,12 @@ struct Convergence {
         if let held = core.nodes.elements.first(where: \.isHeld) {
             return "\(held.record.name) is still drained"
         }
-        if let former = core.leftovers.former.elements.first?.record {
+        if let former = core.pendingDeletions.former.elements.first?.record {
             return "group \(former.group) still holds shard \(former.shard)"
         }
-        return core.leftovers.retired.elements.first.map { "replica \($0.replica) is not deleted" }
+        return core.pendingDeletions.retired.elements.first.map {
+            "replica \($0.replica) is not deleted"
+        }
     }
 
     /// Where possible, leaders have correct clocks and groups span zones.
@@ -86,14 +88,14 @@ struct Convergence {
     /// Before format version 6, a shard's first live owner fills its successor even if that replica has stopped.
     /// Another owner takes over only after `antiEntropyTakeOver`.
     var awaitsAntiEntropyTakeOver: Bool {
-        guard let core = cluster.core, core.level < .sixth else { return false }
+        guard let core = cluster.core, core.formatVersion < .sixth else { return false }
         return core.owners.records.elements.contains { shard in
-            guard shard.placement.newcomer != nil, let group = core.groups[shard.group] else {
+            guard shard.placement.joiningOwner != nil, let group = core.groups[shard.group] else {
                 return false
             }
             for owner in shard.placement.owners {
-                guard let place = group.record.placements.first(where: { $0.replica == owner }),
-                    let server = cluster.node(place.node)?.server
+                guard let placement = group.record.placements.first(where: { $0.replica == owner }),
+                    let server = cluster.node(placement.node)?.server
                 else { continue }
                 return server.replicas[shard.group].map { $0.id != owner || $0.isFailed } ?? true
             }
@@ -106,8 +108,8 @@ struct Convergence {
         -> Bool
     {
         let id = group.record.id
-        guard let place = group.stored.others.first(where: { $0.node == node.id }),
-            place.replica != core.operations.working(on: id)?.record.new.replica
+        guard let placement = group.stored.others.first(where: { $0.node == node.id }),
+            placement.replica != core.operations.working(on: id)?.record.new.replica
         else { return false }
         return node.hasQuorumReplica(of: id)
             || core.owners.of(id).contains { status in
@@ -122,7 +124,8 @@ struct Convergence {
 
     private func replicationProblem(of group: GroupStatus) -> String? {
         let id = group.record.id
-        guard !group.record.isLed || (group.hasLeader && group.isServing), group.lacking == 0 else {
+        guard !group.record.isRaftGroup || (group.hasLeader && group.isServing), group.lacking == 0
+        else {
             let replicas = cluster.nodes.flatMap(\.replicas).filter { $0.group == id }
             return "group \(id) is unavailable or under-replicated: \(replicas)"
         }
@@ -136,7 +139,7 @@ struct Convergence {
     }
 
     private func clockProblem(of group: GroupStatus) -> String? {
-        guard group.record.isLed, let reference = cluster.activeController?.process.clock,
+        guard group.record.isRaftGroup, let reference = cluster.activeController?.process.clock,
             let leader = cluster.node(group.leader.node)
         else { return nil }
         func offset(_ node: SimulatedNode) -> Int64 {

@@ -29,7 +29,7 @@ public final class Recorder {
     public func count(_ name: String, _ count: Int = 1) { coverage.add(name, count) }
 
     /// Records an infrequent event: a fault, an operator's request or a controller's decision.
-    public func note(_ text: String) {
+    public func record(_ text: String) {
         if recentNotes.count == Self.recentNotesMax { recentNotes.removeFirst() }
         recentNotes.append("\(milliseconds()) \(text)")
         trace(text)

@@ -29,7 +29,7 @@ public struct ReplicaSummary: CustomStringConvertible {
 
     public var isFailed: Bool { failure != nil }
     public var isLeader: Bool { role == .leader && !isFailed }
-    public var holdings: [ShardHolding] { state.holdings }
+    public var inventories: [ShardInventory] { state.inventories }
 
     public var description: String {
         "replica \(id) on node \(node): \(failure?.message ?? "\(role)"), term \(term),"

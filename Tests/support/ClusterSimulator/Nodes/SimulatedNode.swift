@@ -142,12 +142,12 @@ public final class SimulatedNode {
     /// `.none` until it has joined. Known while the node is down, like `formatVersions`.
     public var id: NodeID { (server?.context.cluster ?? lastView).node }
     public var formatVersions: DiskFormatVersions {
-        (server?.context.cluster ?? lastView).levels.onDisk
+        (server?.context.cluster ?? lastView).formatVersions.onDisk
     }
 
     /// Those of groups with a leader; none while the node is down.
     public var replicas: [ReplicaSummary] {
-        server?.replicas.elements.filter(\.isLed).map(ReplicaSummary.init) ?? []
+        server?.replicas.elements.filter(\.isRaftGroup).map(ReplicaSummary.init) ?? []
     }
 
     /// Requests that a connected router still waits for, and unconfirmed reads. Zero at rest.
@@ -156,7 +156,9 @@ public final class SimulatedNode {
         return monitor.unansweredCount(in: server.sessions) + server.responder.unconfirmed.count
     }
 
-    func hasQuorumReplica(of group: GroupID) -> Bool { server?.replicas[group]?.isLed == false }
+    func hasQuorumReplica(of group: GroupID) -> Bool {
+        server?.replicas[group]?.isRaftGroup == false
+    }
 
     func leaseHolder(of group: GroupID) -> GroupReplica? {
         guard let replica = server?.replicas[group], replica.isLeader, !replica.isFailed else {

@@ -16,7 +16,7 @@ struct MinorityLoss {
     /// About half of the nodes get too full for new replicas.
     mutating func tightenDisks() throws {
         for node in cluster.nodes { node.isDiskTight = random.coin() }
-        cluster.recorder.note("nearly full: \(cluster.nodes.filter(\.isDiskTight).map(\.name))")
+        cluster.recorder.record("nearly full: \(cluster.nodes.filter(\.isDiskTight).map(\.name))")
         cluster.recorder.count("ending.tightDisks")
         // Nodes measure free space once a second. The rest is for the heartbeat, and for placements
         // that were decided before it.
@@ -38,7 +38,7 @@ struct MinorityLoss {
     mutating func loseDaemons() {
         let (controller, router) = (random.pick(cluster.controllers), random.pick(cluster.routers))
         let node = random.pick(cluster.nodes)
-        cluster.recorder.note("\(node.name) dies; \(controller.name) and \(router.name) freeze")
+        cluster.recorder.record("\(node.name) dies; \(controller.name) and \(router.name) freeze")
         cluster.recorder.count("ending.minorityLoss")
         controller.process.pause()
         router.process.pause()

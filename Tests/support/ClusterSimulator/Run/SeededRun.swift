@@ -58,14 +58,14 @@ public final class SeededRun {
         backupCheck?.stopWriting()
         try settle()
         if let backupCheck {
-            recorder.note("phase: restores")
+            recorder.record("phase: restores")
             let losesChanges = options.kinds.contains {
                 [.fullDisk, .putBack, .damage].contains($0)
             }
             try backupCheck.verify(allowsGaps: losesChanges, &random)
         }
         if let trial = plan.trial {
-            recorder.note("phase: trial \(trial)")
+            recorder.record("phase: trial \(trial)")
             if try Trials(cluster, workload, operators, random: random.fork()).run(trial) {
                 recorder.count("trial.\(trial)")
             }
@@ -74,7 +74,7 @@ public final class SeededRun {
         switch plan.ending {
         case .finalReads: try verifyData()
         case .minorityLoss(let hasTightDisks, let leavesWorkPaused, let idles):
-            recorder.note("phase: minority loss")
+            recorder.record("phase: minority loss")
             workload.condition = .faulty
             var loss = MinorityLoss(cluster, random: random.fork())
             if hasTightDisks { try loss.tightenDisks() }
@@ -85,7 +85,7 @@ public final class SeededRun {
             if idles { try loss.expectQuietDecisionLog() }
         case .majorityLoss:
             try verifyData()
-            recorder.note("phase: majority loss")
+            recorder.record("phase: majority loss")
             try UnsafeRecovery(cluster, operators).run(&random)
         }
     }
@@ -117,7 +117,7 @@ public final class SeededRun {
         workload.clockError = plan.environment.hasClockJumps ? nil : plan.environment.wallSkewMax
         workload.acknowledgesEarly = options.canary == .hastyAnswers
         cluster.replicaInvariants.didSeeVoterSnapshot = { [weak workload] isAwaited in
-            workload?.noteVoterSnapshot(isAwaited: isAwaited)
+            workload?.recordVoterSnapshot(isAwaited: isAwaited)
         }
         cluster.replicaInvariants.canary = options.canary
         try cluster.start()
@@ -137,7 +137,7 @@ public final class SeededRun {
     }
 
     private func disturb() throws {
-        recorder.note("phase: disturbances")
+        recorder.record("phase: disturbances")
         if plan.isFaultFree, options.kinds.allSatisfy(\.isWork) { workload.condition = .healthy }
         let restoreEnvironment = plan.environment.degrade(cluster, &random)
         let faults = FaultInjector(cluster, pauseMillisMax: plan.pauseMillisMax)
@@ -187,7 +187,7 @@ public final class SeededRun {
             if operators.request(kind, &details) { recorder.count("work.\(kind)") }
         } else if let target = faults.inject(kind, &details) {
             recorder.count("fault.\(kind)")
-            recorder.note("\(kind): \(target)")
+            recorder.record("\(kind): \(target)")
         }
     }
 
@@ -207,7 +207,7 @@ public final class SeededRun {
     }
 
     private func settle() throws {
-        recorder.note("phase: settling")
+        recorder.record("phase: settling")
         let convergence = Convergence(cluster)
         try waitForService {
             operators.resumeAll()
@@ -215,7 +215,7 @@ public final class SeededRun {
                 return convergence.unfinishedWork ?? "an admin call is pending"
             }
             if plan.upgrades,
-                cluster.nodes.contains(where: { $0.formatVersions.inForce < .highest })
+                cluster.nodes.contains(where: { $0.formatVersions.finalized < .highest })
             {
                 return "the format upgrade has not finished"
             }
@@ -245,7 +245,7 @@ public final class SeededRun {
     }
 
     private func verifyData() throws {
-        recorder.note("phase: final reads")
+        recorder.record("phase: final reads")
         workload.readEverything()
         try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
             workload.isIdle ? nil : "some keys cannot be read"

@@ -55,12 +55,12 @@ final class Trials {
             workload.pace = .busy
             try operators.keepWorking(Disturbance.work, for: .seconds(6), &random)
         case .frozenLeader:
-            guard core.level >= .second else { return false }
+            guard core.formatVersion >= .second else { return false }
             return try freezeLeader()
         case .hiddenNode: return try hideFollower(among: hosts, for: outage)
         case .manyLost: try expectNoRepair(of: many) { try freeze(many, for: outage) }
         case .manySlow:
-            let duration = core.settings.illAfter + .seconds(10)
+            let duration = core.settings.degradedAfter + .seconds(10)
             for node in many { node.slowDisk(for: duration) }
             try expectNoRepair(of: many) { try cluster.run(for: duration) }
         case .lossBesideCopy: return try loseNodeDuringCopy(for: outage)
@@ -106,7 +106,7 @@ final class Trials {
         }
         guard followers.count == 2 else { return false }
         let (victim, laggard) = (followers[0], followers[1])
-        cluster.recorder.note(
+        cluster.recorder.record(
             "\(victim.name) will be rolled back, \(laggard.name) lag and \(leader.name) die")
         workload.pace = .busy
         let restore = victim.copyDisk()
@@ -141,7 +141,7 @@ final class Trials {
         _ = try cluster.run(timeout: .seconds(1)) {
             copy = cluster.metadataInvariants.operationSteps[known...].first {
                 $0.step == .creating && $0.parent != .none
-                    && cluster.core?.groups[$0.group]?.record.isLed == true
+                    && cluster.core?.groups[$0.group]?.record.isRaftGroup == true
             }
             return copy != nil
         }
@@ -152,7 +152,7 @@ final class Trials {
         else { return false }
         cluster.replicaInvariants.starved = copy.new.replica
         try cluster.run(for: .seconds(1))
-        cluster.recorder.note("\(victim.name) dies while operation \(copy.id) is stuck")
+        cluster.recorder.record("\(victim.name) dies while operation \(copy.id) is stuck")
         victim.crash()
         let started = try repairs { try cluster.run(for: outage) }
         if !started.contains(where: { $0.group == copy.group }) {
@@ -165,7 +165,7 @@ final class Trials {
     }
 
     private func freeze(_ nodes: [SimulatedNode], for duration: Nanoseconds) throws {
-        cluster.recorder.note("freezing \(nodes.map(\.name))")
+        cluster.recorder.record("freezing \(nodes.map(\.name))")
         for node in nodes { node.process.pause() }
         try cluster.run(for: duration)
         for node in nodes { node.process.resume() }

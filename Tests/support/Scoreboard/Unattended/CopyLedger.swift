@@ -27,7 +27,7 @@ struct CopyLedger: Equatable {
     var minimum: Double { minimumForFailures + minimumForLoad }
 
     /// A node that returns by itself within its allowed wait needs no copy.
-    mutating func noteIncident(_ incident: Incident, on node: Int, _ groups: [GroupState]) {
+    mutating func recordIncident(_ incident: Incident, on node: Int, _ groups: [GroupState]) {
         let held = groups.filter { $0.isHeld(by: node) }.reduce(0) { $0 + $1.bytes }
         switch incident.kind {
         case .deadNode, .deadDisk: minimumForFailures += held

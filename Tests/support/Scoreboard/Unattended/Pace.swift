@@ -17,10 +17,10 @@ struct Pace {
     private var activeAt = 0
 
     /// Something has failed or recovered, or the load has moved.
-    mutating func noteDisturbance(at second: Int) { disturbedAt = second }
+    mutating func recordDisturbance(at second: Int) { disturbedAt = second }
 
     /// An operation has begun or advanced, a leader has changed, or a copy has ended.
-    mutating func noteActivity(at second: Int) { activeAt = second }
+    mutating func recordActivity(at second: Int) { activeAt = second }
 
     /// `isMeasuring`: the balancer is counting reports, of which it expects one per second.
     func step(at second: Int, isMeasuring: Bool) -> Int {

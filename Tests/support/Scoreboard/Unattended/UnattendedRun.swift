@@ -98,15 +98,15 @@ public struct UnattendedRun {
     /// Applies the incidents and the moves of hot spots that are due.
     private mutating func disturb() throws(DatabaseError) {
         if faults.nextChange <= bed.second {
-            pace.noteDisturbance(at: bed.second)
+            pace.recordDisturbance(at: bed.second)
             for (incident, node) in try faults.apply() {
-                report.copies.noteIncident(
+                report.copies.recordIncident(
                     incident, on: node, GroupState.all(in: bed, intensity: 1))
             }
             bed.measure()
         }
         if cluster.nextHotSpotEnd(after: bed.second - 1) == bed.second {
-            pace.noteDisturbance(at: bed.second)
+            pace.recordDisturbance(at: bed.second)
             report.copies.minimumForLoad += cluster.bytesToSpreadHotSpots(endingAt: bed.second)
         }
     }
@@ -124,7 +124,7 @@ public struct UnattendedRun {
             cluster.nextHotSpotEnd(after: second) - second)
         guard let copyEnd else { return step }
         let copySeconds = Int(((copyEnd - bed.fleet.now).millisecondsRoundedUp + 999) / 1_000)
-        if copySeconds <= step { pace.noteActivity(at: second + copySeconds) }
+        if copySeconds <= step { pace.recordActivity(at: second + copySeconds) }
         return min(step, copySeconds)
     }
 
@@ -159,7 +159,7 @@ public struct UnattendedRun {
         report.redundancy.record(groups, nodes, receivers: receivers, at: start, seconds: seconds)
         if bed.second >= alertsDueAt { evaluateAlerts(groups, nodes) }
         let latest = bed.fleet.controller.activity
-        if exchange(&activity, with: latest) != latest { pace.noteActivity(at: bed.second) }
+        if exchange(&activity, with: latest) != latest { pace.recordActivity(at: bed.second) }
     }
 
     /// A follower catches up at the rate of a copy.

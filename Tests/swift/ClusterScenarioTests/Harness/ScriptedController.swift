@@ -31,7 +31,8 @@ final class ScriptedController: RPCConnectionDelegate {
     init(loop: EventLoop, address: SocketAddress) throws {
         transport = RPCTransport(loop: loop)
         let hello = Hello(
-            role: .controller, cluster: Self.clusterID, name: "controller-1", levels: .first)
+            role: .controller, cluster: Self.clusterID, name: "controller-1", formatVersions: .first
+        )
         server = try RPCServer(
             transport: transport, address: address, hello: { hello },
             accept: { [unowned self] _ in self })

@@ -45,12 +45,12 @@ final class TestHost: RouterHost {
     private var clients: [TestClient] = []
     private var timers: [(at: Instant, body: () -> Void)] = []
     /// The controller's tables, in order of their IDs. Nil once dropped.
-    private var tables: [String?] = ["t", Table.ofNames] { didSet { revision += 1 } }
+    private var tables: [String?] = ["t", Table.keyspace] { didSet { revision += 1 } }
     private var revision: UInt64 = 1
 
     init(
         seed: UInt64 = 1, hubs: TestHubs = TestHubs(), hasKeys: Bool = true,
-        level: FormatVersion = .sixth,
+        formatVersion: FormatVersion = .sixth,
         _ configure: (inout RouterSettings) -> Void = { _ in }
     ) {
         self.hubs = hubs
@@ -62,7 +62,7 @@ final class TestHost: RouterHost {
         settings.convertsLargeHashes = true
         configure(&settings)
         router = Router(host: self, settings: settings, security: SecurityState(), seed: seed)
-        router.raiseLevel(to: level)
+        router.raiseFormatVersion(to: formatVersion)
         hubs.attach(router)
         publishMap()
         for node in 1...UInt32(2) { router.nodeDidOpen(NodeID(node)) }
@@ -278,7 +278,7 @@ final class TestHost: RouterHost {
         _ asker: PasswordCheck.Asker
     ) -> PasswordCheck.Verdict {
         let isRight = secret == .texts([password]) || secret == .verifiers([password])
-        completions.append { if asker.isWaiting() { asker.answer(isRight ? password : nil) } }
+        completions.append { if asker.isWaiting() { asker.response(isRight ? password : nil) } }
         return .pending
     }
 

@@ -77,7 +77,7 @@ struct TestStore {
             case .removed: result.sequencer = write(nil, to: key)
             case .put(let value): result.sequencer = write(value, to: key)
             }
-            outcome.answer.encode(into: &payload)
+            outcome.response.encode(into: &payload)
             if operation.code == .updateName {
                 payload.write(list: outcome.fields) { $1.encode(into: &$0) }
             }
@@ -111,7 +111,7 @@ struct TestStore {
         var payload = ByteWriter()
         payload.write(list: transaction.operations.map { apply($0, at: time) }) { writer, part in
             part.payload.withUnsafeBytes {
-                TransactionAnswer(
+                TransactionResponse(
                     error: part.error, found: part.found, sequencer: part.sequencer, payload: $0
                 ).encode(into: &writer)
             }

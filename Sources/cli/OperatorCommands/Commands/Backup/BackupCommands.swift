@@ -135,14 +135,14 @@ enum BackupCommands {
     }
 
     private static func showBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let moment = try invocation.moment()
+        let recoveryPoint = try invocation.moment()
         if let source = try BackupSource(invocation) {
-            let contents = try source.show(moment, BackupJob.showProgress)
+            let contents = try source.show(recoveryPoint, BackupJob.showProgress)
             ProgressLine.clear()
             invocation.output.print(local: contents, BackupReport.contents)
         } else {
             let contents = try BackupJob.onMetadata(
-                API.ShowBackup(at: moment.text), Cluster(invocation))
+                API.ShowBackup(at: recoveryPoint.text), Cluster(invocation))
             invocation.output.print(contents, BackupReport.contents)
         }
         return .ok
@@ -180,7 +180,7 @@ enum BackupCommands {
             guard source.hasMetadata else {
                 throw Failure(
                     .failure,
-                    "\(source.place) holds only a data backup; to check that alone, use kvctl backup verify --scope data"
+                    "\(source.location) holds only a data backup; to check that alone, use kvctl backup verify --scope data"
                 )
             }
             let result = try source.verify(BackupJob.showProgress)

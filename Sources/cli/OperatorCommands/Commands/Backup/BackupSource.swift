@@ -35,7 +35,7 @@ struct BackupSource {
     /// The path given with `--credentials`.
     let credentials: String?
     let keys: ArchiveKeys
-    var place: String { archive.destination.description }
+    var location: String { archive.destination.description }
 
     /// Nil without `--from`.
     init?(_ invocation: Invocation) throws(Failure) {
@@ -77,22 +77,22 @@ struct BackupSource {
 
     func list() throws(Failure) -> BackupListView {
         try failing { () throws(DatabaseError) in
-            BackupListView(try archive.catalog(), destination: place)
+            BackupListView(try archive.catalog(), destination: location)
         }
     }
 
     func show(
-        _ moment: BackupPoint, _ progress: (Int, Int) -> Void
+        _ recoveryPoint: BackupPoint, _ progress: (Int, Int) -> Void
     ) throws(Failure) -> BackupContentsView {
         try failing { () throws(DatabaseError) in
-            let state = try archive.state(at: moment, now: Clock.now, progress: progress)
-            return try BackupContentsView(state, destination: place)
+            let state = try archive.state(at: recoveryPoint, now: Clock.now, progress: progress)
+            return try BackupContentsView(state, destination: location)
         }
     }
 
     func verify(_ progress: (Int, Int) -> Void) throws(Failure) -> BackupVerificationView {
         try failing { () throws(DatabaseError) in
-            BackupVerificationView(try archive.verify(progress: progress), destination: place)
+            BackupVerificationView(try archive.verify(progress: progress), destination: location)
         }
     }
 }

@@ -37,7 +37,7 @@ struct ClusterRestore {
         cluster = try Cluster(invocation)
         request = API.PlanClusterRestore(
             cluster: invocation.string("cluster"),
-            at: invocation.has("at") ? try invocation.dataMoment() : nil,
+            at: invocation.has("at") ? try invocation.dataRecoveryPoint() : nil,
             dryRun: invocation.has("dry-run"))
         if let text = invocation.string("replicas") {
             guard let count = Int(text), [1, 3, 5].contains(count) else {
@@ -53,7 +53,7 @@ struct ClusterRestore {
             try readMetadata(source.archive)
         } else if let source, invocation.has("from") {
             metadataProblem =
-                "\(source.place) holds no metadata backup, so users, revocations and settings would be "
+                "\(source.location) holds no metadata backup, so users, revocations and settings would be "
                 + "missing; pass the whole destination, or use --data-from for the records alone"
         }
         request.replaceKeys = try hasEmptyKeyspace()
@@ -114,7 +114,7 @@ struct ClusterRestore {
     private func hasEmptyKeyspace() throws(Failure) -> Bool {
         guard
             try cluster.call(API.ListTables()).tables.contains(where: {
-                $0.name == Table.ofNames && $0.state == "active"
+                $0.name == Table.keyspace && $0.state == "active"
             }),
             let router = try? cluster.router()
         else { return false }

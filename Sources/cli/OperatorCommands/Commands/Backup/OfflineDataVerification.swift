@@ -19,7 +19,7 @@ enum OfflineDataVerification {
         guard let location = source.dataLocation else {
             throw Failure(
                 .refused,
-                "\(source.place) holds no data backup: pass the value of backup.destination or data-backup.to"
+                "\(source.location) holds no data backup: pass the value of backup.destination or data-backup.to"
             )
         }
         let backup = DataBackupDestination(

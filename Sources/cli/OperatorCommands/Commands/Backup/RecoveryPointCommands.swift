@@ -83,7 +83,7 @@ enum RecoveryPointCommands {
 
     private static func pinRecoveryPoint(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let request = API.KeepRecoveryPoint(
-            at: try invocation.dataMoment(), enabled: !invocation.has("end"),
+            at: try invocation.dataRecoveryPoint(), enabled: !invocation.has("end"),
             value: invocation.string("note"))
         _ = try BackupJob.onData(request, Cluster(invocation))
         let done =

@@ -32,16 +32,16 @@ extension Invocation {
         guard given.count < 2 else {
             throw usage("--before-flush cannot be used with --before-drop")
         }
-        if let name = given.first { return has("at") ? "\(name):\(try dataMoment())" : name }
+        if let name = given.first { return has("at") ? "\(name):\(try dataRecoveryPoint())" : name }
         // As kvctl backup points shows it.
         if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
             return text
         }
-        return try dataMoment()
+        return try dataRecoveryPoint()
     }
 
     /// What `--at` names, as controllers read it.
-    func dataMoment() throws(Failure) -> String {
+    func dataRecoveryPoint() throws(Failure) -> String {
         guard let text = string("at") else {
             throw usage("--at is required: a time, how long ago, or a sequencer")
         }

@@ -124,7 +124,7 @@ enum EventCommands {
 /// Formats the event log by day, each headed by its date and time zone.
 enum EventReport {
     static func lines(
-        _ entries: [StoryEntryView], _ palette: Palette, ifNone: String = "nothing happened"
+        _ entries: [TimelineEntryView], _ palette: Palette, ifNone: String = "nothing happened"
     ) -> [String] {
         guard !entries.isEmpty else { return [ifNone] }
         var lines: [String] = []
@@ -159,7 +159,7 @@ enum EventReport {
         return lines + table.lines(palette)
     }
 
-    private static func words(_ entry: StoryEntryView, _ palette: Palette) -> String {
+    private static func words(_ entry: TimelineEntryView, _ palette: Palette) -> String {
         var text = TextTable.plain(entry.text)
         switch entry.kind {
         case "finding", "alert": text = palette.warning(text)

@@ -26,7 +26,7 @@ struct ForecastReport {
             lines.append("\(Quantity.grouped(forecast.omitted)) earlier decisions are left out")
         }
         let entries = forecast.events.map {
-            StoryEntryView(
+            TimelineEntryView(
                 at: $0.at, until: $0.until, kind: $0.kind, text: $0.text, events: [], nodes: [],
                 groups: [])
         }
@@ -166,8 +166,8 @@ struct ForecastComparison: Encodable {
             course.add(["replicas replaced", "\(forecast.replaced)", "\(fact.replaced)"])
             course.add(["fully replicated after", time(forecast.wholeAfter), time(fact.wholeAfter)])
         }
-        let moment = LocalTime(milliseconds: Int(clamping: madeAt))
-        var lines = ["forecast of \(moment.day) \(moment.clock)"]
+        let instant = LocalTime(milliseconds: Int(clamping: madeAt))
+        var lines = ["forecast of \(instant.day) \(instant.clock)"]
         if forecast.missedAt != nil, fact.missedAt == nil {
             lines.append(palette.warning("the simulated failure has not happened since"))
         }

@@ -68,7 +68,7 @@ enum WhatIfCommand {
             let names = Names(copy, controllers)
             for name in list("lose", invocation) { try names.lose(name, in: &question) }
             for name in list("fill", invocation) { try names.fill(name, in: &question) }
-            return try Forecaster.answer(question, about: copy, controllers)
+            return try Forecaster.response(question, about: copy, controllers)
         }
         invocation.output.print(JSONValue(encoding: forecast)) { palette in
             ForecastReport(forecast).lines(palette)
@@ -164,10 +164,10 @@ enum WhatIfCommand {
     private static func clusterCopy(
         _ cluster: Cluster
     ) throws(Failure) -> (ClusterCopy, ControllerCensus) {
-        let answer = try cluster.call(API.CopyCluster())
-        guard let packed = Base64.decode(Bytes(answer.copy.utf8)),
-            (0...copyBytesMax).contains(answer.bytes),
-            let bytes = Zstd.decompress(packed, byteCount: answer.bytes)
+        let response = try cluster.call(API.CopyCluster())
+        guard let packed = Base64.decode(Bytes(response.copy.utf8)),
+            (0...copyBytesMax).contains(response.bytes),
+            let bytes = Zstd.decompress(packed, byteCount: response.bytes)
         else {
             throw Failure(
                 .failure,
@@ -175,11 +175,11 @@ enum WhatIfCommand {
         }
         let copy = try answering { () throws(DatabaseError) in try ClusterCopy(bytes) }
         let quorumGroups = try failing { () throws(ClientError) in
-            try answer.leaderless?.decoded(as: [LeaderlessGroup].self)
+            try response.leaderless?.decoded(as: [LeaderlessGroup].self)
         }
         let census = ControllerCensus(
-            names: answer.controllers, acting: answer.acting, live: answer.live,
-            needed: answer.needed, leaderless: quorumGroups ?? [])
+            names: response.controllers, activeController: response.acting, live: response.live,
+            needed: response.needed, leaderless: quorumGroups ?? [])
         return (copy, census)
     }
 

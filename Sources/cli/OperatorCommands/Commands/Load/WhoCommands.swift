@@ -96,7 +96,7 @@ enum WhoCommands {
 
 extension WhoReport {
     func lines(_ palette: Palette) -> [String] {
-        guard !tables.isEmpty || answers?.errors ?? 0 > 0 else {
+        guard !tables.isEmpty || responses?.errors ?? 0 > 0 else {
             return ["no requests in the last minute"] + keyLines(palette) + troubleLines
         }
         let figures: [TextTable.Column] = [
@@ -169,27 +169,27 @@ extension WhoReport {
 
     private var summaryLine: String {
         var parts = ["\(Quantity.rate(operations)) requests/s"]
-        guard let answers else { return parts[0] }
-        if let time = answers.slowestPercentMs {
+        guard let responses else { return parts[0] }
+        if let time = responses.slowestPercentMs {
             parts.append("p99 about \(Self.duration(time))")
         }
-        let commands = Quantity.of(Int(answers.commands), "command")
+        let commands = Quantity.of(Int(responses.commands), "command")
         parts.append(
-            answers.errors > 0
-                ? "\(Quantity.of(Int(answers.errors), "error")) in \(commands)" : "no errors")
-        let without = answers.without.joined(separator: ", ")
+            responses.errors > 0
+                ? "\(Quantity.of(Int(responses.errors), "error")) in \(commands)" : "no errors")
+        let without = responses.without.joined(separator: ", ")
         return parts.joined(separator: ", ")
             + (without.isEmpty ? "" : " (latency and errors exclude \(without): older version)")
     }
 
     private var troubleLines: [String] {
-        guard let answers, let last = answers.troubles.last else { return [] }
-        let slow = Int(answers.troubles.reduce(0) { $0 + $1.slow })
-        let errors = Int(answers.troubles.reduce(0) { $0 + $1.errors })
+        guard let responses, let last = responses.troubles.last else { return [] }
+        let slow = Int(responses.troubles.reduce(0) { $0 + $1.slow })
+        let errors = Int(responses.troubles.reduce(0) { $0 + $1.errors })
         let latest = LocalTime(milliseconds: last.at).clock.prefix(5)
         return [
             "",
-            "in the last \(Quantity.duration(seconds: answers.troubleSeconds)): \(Quantity.of(slow, "slow request")), "
+            "in the last \(Quantity.duration(seconds: responses.troubleSeconds)): \(Quantity.of(slow, "slow request")), "
                 + "\(Quantity.of(errors, "error")); the latest in the 5 minutes from \(latest) on",
         ]
     }

@@ -46,11 +46,11 @@ enum ControllerCommands {
         let responses = cluster.controllers.queryEach(
             API.ListControllers(), seconds: min(timeout, 2))
         let replies = responses.compactMap(\.reply)
-        let acting = replies.filter(\.body.acting).max {
+        let activeController = replies.filter(\.body.acting).max {
             ($0.activeTerm ?? 0) < ($1.activeTerm ?? 0)
         }
         // Without an active controller, use the most up-to-date one.
-        let best = acting ?? replies.max { $0.applied < $1.applied }
+        let best = activeController ?? replies.max { $0.applied < $1.applied }
         let controllers = best?.elements(\.controllers, "controllers") ?? []
         if invocation.wantsJSON {
             let document: JSONValue = [
@@ -70,7 +70,7 @@ enum ControllerCommands {
                         "\(known?.name ?? response.address) does not answer: \(response.error)")
                     continue
                 }
-                if acting == nil || status.obstacle != nil {
+                if activeController == nil || status.obstacle != nil {
                     Terminal.data(
                         "\(status.name): \(status.role) in term "
                             + "\(status.term), leader \(status.leader.value ?? "unknown")"
@@ -78,7 +78,7 @@ enum ControllerCommands {
                     )
                 }
             }
-            if acting == nil {
+            if activeController == nil {
                 let isInEtcd = replies.contains { $0.form == "etcd" }
                 Terminal.say(
                     "no active controller: "
@@ -86,7 +86,7 @@ enum ControllerCommands {
                             ? "one of them must reach etcd" : "a majority must be reachable"))
             }
         }
-        return acting == nil ? .unhealthy : .ok
+        return activeController == nil ? .unhealthy : .ok
     }
 
     private static func addController(_ invocation: Invocation) throws(Failure) -> ExitCode {

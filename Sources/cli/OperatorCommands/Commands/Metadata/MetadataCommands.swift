@@ -146,7 +146,7 @@ enum MetadataCommands {
     /// Waits until a controller is active on the new backend, and returns its report. Throws if the old one stays.
     private static func wait(
         for id: String, _ to: String, _ controllers: ControllerClient
-    ) throws(Failure) -> APIReply<HomeView> {
+    ) throws(Failure) -> APIReply<MetadataBackendView> {
         var lastLine = ""
         var progressDeadline = Deadline(seconds: stallSecondsMax)
         while !progressDeadline.hasPassed {

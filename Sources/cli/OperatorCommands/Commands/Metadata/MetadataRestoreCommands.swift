@@ -100,12 +100,12 @@ enum MetadataRestoreCommands {
             throw invocation.usage(
                 "--from is missing; if there is no backup, use kvctl metadata recover")
         }
-        let moment = try invocation.moment()
+        let recoveryPoint = try invocation.moment()
         let target = try RestoreTarget(invocation)
-        ProgressLine.show("reading \(source.place)")
+        ProgressLine.show("reading \(source.location)")
         let (state, newest) = try failing { () throws(DatabaseError) in
-            let state = try source.archive.state(at: moment, now: Clock.now) {
-                ProgressLine.show("reading \(source.place): \($0) of \($1) objects")
+            let state = try source.archive.state(at: recoveryPoint, now: Clock.now) {
+                ProgressLine.show("reading \(source.location): \($0) of \($1) objects")
             }
             return (state, try source.archive.catalog().objects.last?.to ?? state.revision)
         }
@@ -115,7 +115,8 @@ enum MetadataRestoreCommands {
         return try rebuild(
             older: state.records, newest: newest, addresses: addresses,
             damaged: state.findings.map(\.text), doubt: state.doubt, target, invocation,
-            origin: "revision \(state.revision) of \(Clock.text(Int(state.at))) in \(source.place)")
+            origin:
+                "revision \(state.revision) of \(Clock.text(Int(state.at))) in \(source.location)")
     }
 
     private static func recover(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -161,23 +162,23 @@ enum MetadataRestoreCommands {
         if let objection, !isDry { throw objection }
         let census = NodeCensus.settled(
             queried, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
-        if census.lacksProof, census.holdings.isEmpty, older.isEmpty {
+        if census.lacksProof, census.inventories.isEmpty, older.isEmpty {
             throw Failure(.refused, "nothing is restored: \(missingCertificate)")
         }
         let clock = Clock.now
         ProgressLine.show("rebuilding the metadata")
         var recovered = try failing { () throws(DatabaseError) in
             try MetadataRecovery.recover(
-                older: older, revision: newest, holdings: census.holdings, clock: clock,
+                older: older, revision: newest, inventories: census.inventories, clock: clock,
                 origin: origin, request: request(invocation, target))
         }
-        recovered.note(
+        recovered.record(
             "damaged", damaged.map { $0 + "; this revision was rebuilt from other objects" })
-        recovered.note("unsure", [doubt].compactMap(\.self))
-        recovered.note("refused", [objection?.message].compactMap { $0 })
+        recovered.record("unsure", [doubt].compactMap(\.self))
+        recovered.record("refused", [objection?.message].compactMap { $0 })
         if let lack = target.lack(of: recovered.security) {
             let isClosed = recovered.security?.mode == .require
-            recovered.note(
+            recovered.record(
                 isClosed ? "incomplete" : "unsure",
                 [
                     isClosed
@@ -217,7 +218,7 @@ enum MetadataRestoreCommands {
         }
         if mayWrite { return .ok }
         let reason =
-            if census.lacksProof, census.holdings.isEmpty {
+            if census.lacksProof, census.inventories.isEmpty {
                 missingCertificate
             } else if isRefused {
                 "the problems listed above prevent a safe restore"
@@ -236,7 +237,7 @@ enum RestoreReport {
         _ recovered: RecoveredMetadata, _ census: NodeCensus, origin: String,
         into directory: String, isWritten: Bool, _ palette: Palette
     ) -> [String] {
-        let (reached, silent) = (census.holdings.count, census.failures)
+        let (reached, silent) = (census.inventories.count, census.failures)
         var lines = [
             "from \(origin)",
             Quantity.of(reached, "node") + (reached == 1 ? " answers" : " answer")

@@ -27,7 +27,7 @@ struct RestoreTarget {
     private var others: [(name: String, data: String)] = []
     private var playgroundIdentity: String?
     /// The playground's copy of the seal, from which its next start gives the controllers theirs.
-    private var sealCopy: String?
+    private var rootSecretCopy: String?
 
     init(_ invocation: Invocation) throws(Failure) {
         nodes = (invocation.string("nodes") ?? "").split(separator: ",").map(String.init)
@@ -51,7 +51,7 @@ struct RestoreTarget {
                 throw Failure(.refused, "the playground in \(playground) has no controller")
             }
             playgroundIdentity = playgroundDirectory.publicFile(state).identity
-            sealCopy = playgroundDirectory.authority
+            rootSecretCopy = playgroundDirectory.authority
             directory = first.data[0]
             name = first.name
             others = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.data[0]) }
@@ -107,9 +107,9 @@ struct RestoreTarget {
     func lack(of state: SecurityState?) -> String? {
         // An authority of the operator's own has no seal.
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
-        let isKnown = [security, sealCopy].compactMap(\.self).contains { path in
-            let seal = try? SecurityDirectory([path]).read().content.seal
-            return seal.flatMap { RootSecret.signer(for: signing, seal: $0) } != nil
+        let isKnown = [security, rootSecretCopy].compactMap(\.self).contains { path in
+            let rootSecret = try? SecurityDirectory([path]).read().content.rootSecret
+            return rootSecret.flatMap { RootSecret.signer(for: signing, rootSecret: $0) } != nil
         }
         guard !isKnown else { return nil }
         return

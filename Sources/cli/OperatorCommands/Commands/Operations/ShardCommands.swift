@@ -86,7 +86,7 @@ enum ShardCommands {
     /// A split changes only where data is stored, so a script can go on without it.
     private static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
         Terminal.say(
-            "kvctl: nothing was split: '\(name)' is a hash in \(Table.ofNames), which stays in one"
+            "kvctl: nothing was split: '\(name)' is a hash in \(Table.keyspace), which stays in one"
                 + " shard; to shard its data, export it and import it into a table")
         return OperationLauncher(invocation).report(nil, succeeds: true)
     }

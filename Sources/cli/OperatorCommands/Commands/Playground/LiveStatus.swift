@@ -80,9 +80,9 @@ struct LiveStatus {
 
     private func tables(_ playground: Playground) -> [String] {
         let controllers = playground.daemons.filter { $0.kind == .controller }.map(\.address)
-        let answer = try? ControllerClient(addresses: controllers, identity: playground.identity)
+        let response = try? ControllerClient(addresses: controllers, identity: playground.identity)
             .call(API.ListTables(), deadline: Deadline(seconds: 0.8))
-        guard let tables = answer?.tables, !tables.isEmpty else {
+        guard let tables = response?.tables, !tables.isEmpty else {
             return ["no table yet"]
         }
         let shown = StatusReport.tables(Array(tables.prefix(8)), palette)

@@ -55,13 +55,13 @@ struct Playground {
         state.plan.prometheus = plan
     }
 
-    /// Lets daemons of these kinds back up to `place` from their next start on: the metadata or the data.
+    /// Lets daemons of these kinds back up to `location` from their next start on: the metadata or the data.
     mutating func use(
-        _ place: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
+        _ location: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
         by kinds: [DaemonPlan.Kind]
     ) throws(Failure) {
         let present = state.plan[keyPath: backup]
-        guard present != place else { return }
+        guard present != location else { return }
         if let running = daemons.first(where: { kinds.contains($0.kind) && isRunning($0) }) {
             let use =
                 backup == \PlaygroundPlan.backupKey
@@ -73,7 +73,7 @@ struct Playground {
                     + "first (kvctl playground down --dir \(Shell.quote(directory.path)))"
             )
         }
-        state.plan[keyPath: backup] = place
+        state.plan[keyPath: backup] = location
     }
 
     /// Plans nodes that are not there yet, and names them. They stay with the playground once one of them was started.

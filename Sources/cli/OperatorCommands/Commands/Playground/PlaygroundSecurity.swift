@@ -25,7 +25,7 @@ enum PlaygroundSecurity: String, Codable {
 
 /// Signs certificates. Requires only read access to the controllers' directories.
 struct PlaygroundCA {
-    private let seal: Bytes
+    private let rootSecret: Bytes
     private let state: SecurityState
     private let signer: Signer
     private let now = UInt64(Date().timeIntervalSince1970 * 1_000)
@@ -41,11 +41,11 @@ struct PlaygroundCA {
     init(
         of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
     ) throws(Failure) {
-        let kept = try Self.content([copy]).seal
+        let kept = try Self.content([copy]).rootSecret
         // After a restore, the operator puts the secret into a controller's directory.
         var secrets = [kept].compactMap(\.self)
         for daemon in daemons where daemon.kind == .controller {
-            if let secret = try Self.content(daemon.securityDirectories).seal,
+            if let secret = try Self.content(daemon.securityDirectories).rootSecret,
                 !secrets.contains(secret)
             {
                 secrets.append(secret)
@@ -58,9 +58,9 @@ struct PlaygroundCA {
                 "\(copy)/seal and the controllers' security/seal files hold different CA root"
                     + " secrets: move away all but the one to use")
         }
-        (seal, state, signer) =
-            known ?? Self.found(security, seal: secrets.first ?? RootSecret.generate())
-        if kept != seal { Self.keep(seal, in: copy) }
+        (rootSecret, state, signer) =
+            known ?? Self.found(security, rootSecret: secrets.first ?? RootSecret.generate())
+        if kept != rootSecret { Self.keep(rootSecret, in: copy) }
     }
 
     /// The newest security state of any controller. If all have lost their directories, that of the other daemons which
@@ -81,17 +81,17 @@ struct PlaygroundCA {
         var newest: Known?
         for daemon in daemons {
             let content = try content(daemon.securityDirectories)
-            guard let seal = kept ?? content.seal, let state = content.state,
+            guard let rootSecret = kept ?? content.rootSecret, let state = content.state,
                 state.number > newest?.state.number ?? 0,
-                let signer = RootSecret.signing(in: state, seal: seal)
+                let signer = RootSecret.signing(in: state, rootSecret: rootSecret)
             else { continue }
-            newest = (seal, state, signer)
+            newest = (rootSecret, state, signer)
         }
         return newest
     }
 
-    private static func found(_ security: PlaygroundSecurity, seal: Bytes) -> Known {
-        let signer = Signer(seal: seal, number: 1)
+    private static func found(_ security: PlaygroundSecurity, rootSecret: Bytes) -> Known {
+        let signer = Signer(rootSecret: rootSecret, number: 1)
         let state = SecurityState(
             number: 1, mode: security.mode, dialsSecurely: true,
             authorities: [
@@ -102,7 +102,7 @@ struct PlaygroundCA {
                     name: admin.name, role: .admin,
                     rules: [AccessRule(GlobPattern(Bytes("*".utf8)), .all)])
             ])
-        return (seal, state, signer)
+        return (rootSecret, state, signer)
     }
 
     private static func content(_ paths: [String]) throws(Failure) -> SecurityDirectory.Content {
@@ -110,9 +110,9 @@ struct PlaygroundCA {
     }
 
     /// Without it the playground goes on until all controllers lose their directories.
-    private static func keep(_ seal: Bytes, in copy: String) {
+    private static func keep(_ rootSecret: Bytes, in copy: String) {
         var content = SecurityDirectory.Content()
-        content.seal = seal
+        content.rootSecret = rootSecret
         try? SecurityDirectory([copy]).write(content, [.seal])
     }
 
@@ -128,7 +128,7 @@ struct PlaygroundCA {
         let directory = SecurityDirectory(daemon.securityDirectories)
         let existing = try Self.content(directory.paths)
         guard existing.chain.isEmpty else { return }
-        guard existing.seal == nil || existing.seal == seal else {
+        guard existing.rootSecret == nil || existing.rootSecret == rootSecret else {
             throw Failure(
                 .refused,
                 "\(directory.paths[0])/seal is not this playground's CA root secret: move it away")
@@ -136,7 +136,7 @@ struct PlaygroundCA {
         try failing { () throws(DatabaseError) in
             var content = issue(Identity(kind, daemon.name), days: 30)
             content.state = kind == .node ? state.withoutPasswords : state
-            content.seal = kind == .controller ? seal : nil
+            content.rootSecret = kind == .controller ? rootSecret : nil
             try directory.write(content, Set(SecurityDirectory.File.allCases))
         }
     }

@@ -99,7 +99,7 @@ struct ReadinessCheck {
                 )
             }
         }
-        if isRising() {
+        if isUpgrading() {
             return (
                 Obstacle(
                     reason: "the cluster format version is not finalized yet", daemon: controller),
@@ -135,7 +135,7 @@ struct ReadinessCheck {
     }
 
     /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.
-    private func isRising() -> Bool {
+    private func isUpgrading() -> Bool {
         // A controller of the first release knows no levels.
         guard
             let upgrade = try? controllers.call(
@@ -157,7 +157,7 @@ struct ReadinessCheck {
             case .prometheus: ("/-/ready", daemon.admin)
             case .controller, .node, .router: ("/livez", daemon.admin)
             }
-        let answer = try? AdminPage.get(page.0, from: page.1, deadline: Deadline(seconds: 1))
-        return answer?.status == 200
+        let response = try? AdminPage.get(page.0, from: page.1, deadline: Deadline(seconds: 1))
+        return response?.status == 200
     }
 }

@@ -232,11 +232,11 @@ enum CertificateCommands {
 }
 
 enum CertificateReport {
-    static func lines(_ answer: CertificatesView, _ palette: Palette) -> [String] {
+    static func lines(_ response: CertificatesView, _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("KIND"), .text("NAME"), .text("STATE"), .text("EXPIRES"), .text("CA"),
         ])
-        for holder in answer.certificates {
+        for holder in response.certificates {
             let state = holder.state
             table.add([
                 holder.kind, holder.name,
@@ -246,19 +246,19 @@ enum CertificateReport {
             ])
         }
         var lines = table.lines(palette)
-        for token in answer.tokens {
+        for token in response.tokens {
             let name = token.name.value.map { " \($0)" } ?? ""
             lines.append(
                 "join token \(token.number) for a \(token.kind)\(name): "
                     + (token.usedBy.value.map { "used by \($0)" }
                         ?? "until \(OperationReport.time(Int(clamping: token.until)))"))
         }
-        let authorities = answer.authorities
+        let authorities = response.authorities
         if authorities.count > 1 {
             let phases = authorities.map { "\($0.number) \($0.phase)" }
             lines.append("CAs: \(phases.joined(separator: ", "))")
         }
-        for one in answer.missing {
+        for one in response.missing {
             lines.append(
                 "  \(one.kind) \(one.name) " + palette.warning(one.reason))
         }

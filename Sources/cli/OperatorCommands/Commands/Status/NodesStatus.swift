@@ -15,7 +15,7 @@ struct NodesStatus {
 
     /// Nil when no node has answered.
     init?(_ census: NodeCensus, _ verdict: String, reason: String) {
-        guard !census.holdings.isEmpty else { return nil }
+        guard !census.inventories.isEmpty else { return nil }
         (self.census, self.verdict, self.reason) = (census, verdict, reason)
     }
 
@@ -44,14 +44,14 @@ struct NodesStatus {
     }
 
     /// The inventory with the newest map.
-    private var newest: NodeHoldings {
-        census.holdings.max { $0.mapRevision < $1.mapRevision }!
+    private var newest: NodeInventory {
+        census.inventories.max { $0.mapRevision < $1.mapRevision }!
     }
 
     private var nodes: [Node] { newest.nodes.sorted { $0.id < $1.id } }
 
-    private func inventory(of node: NodeID) -> NodeHoldings? {
-        census.holdings.first { $0.node.id == node }
+    private func inventory(of node: NodeID) -> NodeInventory? {
+        census.inventories.first { $0.node.id == node }
     }
 
     private func describe(_ node: Node) -> JSONValue {
@@ -73,7 +73,7 @@ struct NodesStatus {
     /// Every group of which a replica answered, as its leader has it, or else the replica that has
     /// applied most.
     private var groups: [JSONValue] {
-        let replicas = census.holdings.flatMap { inventory in
+        let replicas = census.inventories.flatMap { inventory in
             inventory.replicas.map { (node: inventory.node, holding: $0) }
         }
         return Set(replicas.map(\.holding.group)).sorted().map { group in
@@ -105,17 +105,17 @@ struct NodesStatus {
     }
     /// Its replicas know nothing of each other, so there may be more than those that answer.
     private static func leaderless(
-        _ group: GroupID, _ members: [(node: Node, holding: ReplicaHolding)]
+        _ group: GroupID, _ members: [(node: Node, holding: ReplicaInventory)]
     ) -> JSONValue {
         [
             "id": .integer(Int64(group.rawValue)),
             "engine": .string("\(members[0].holding.engine)"),
             "state": "active", "term": 0, "leader": .null, "leaderless": true,
             "replicas": .array(
-                members.map { node, holding in
+                members.map { node, inventory in
                     [
                         "node": .string(node.name),
-                        "replica": .integer(Int64(holding.replica.rawValue)), "role": "owner",
+                        "replica": .integer(Int64(inventory.replica.rawValue)), "role": "owner",
                         "state": "active",
                     ]
                 }),

@@ -108,7 +108,7 @@ enum StatusCommands {
             addresses, as: try ClusterAddress.clientIdentity(invocation, contexts),
             timeout: try invocation.requestTimeout())
         let (verdict, reason) =
-            census.holdings.contains(where: \.isControlled)
+            census.inventories.contains(where: \.isControlled)
             ? (
                 "unknown",
                 "cluster health is known to the active controller: specify it with --controllers"

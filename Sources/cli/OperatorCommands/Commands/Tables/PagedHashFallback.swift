@@ -30,8 +30,8 @@ enum PagedHashFallback {
             try show(name)
         } orHash: { () throws(Failure) in
             Terminal.say(
-                "kvctl: '\(name ?? "")' is a hash in \(Table.ofNames); showing that whole table")
-            return try show(Table.ofNames)
+                "kvctl: '\(name ?? "")' is a hash in \(Table.keyspace); showing that whole table")
+            return try show(Table.keyspace)
         }
     }
 

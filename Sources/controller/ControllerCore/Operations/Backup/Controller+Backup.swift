@@ -29,7 +29,7 @@ extension Controller: BackupCluster {
 
     /// Controllers that know only older formats could not read the operation.
     func expectDataBackups() throws(DatabaseError) {
-        if level < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
+        if formatVersion < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
     }
 
     mutating func backupEnded(
@@ -37,7 +37,7 @@ extension Controller: BackupCluster {
         into effects: inout ControllerEffects
     ) {
         // It may have been cancelled meanwhile.
-        guard isActing, let status = operations[id], !status.isStoring, !status.record.isFinished
+        guard isActive, let status = operations[id], !status.isStoring, !status.record.isFinished
         else { return }
         perform(BackupOperation.jobEnded(status.record, result), of: id, now: now, into: &effects)
     }
@@ -46,7 +46,7 @@ extension Controller: BackupCluster {
 
     /// Brings the backup up to the present. Nothing reports the end: the caller polls the backup.
     mutating func markLogs() {
-        guard isActing, level >= .dataBackup, hasDataBackup else { return }
+        guard isActive, formatVersion >= .dataBackup, hasDataBackup else { return }
         dataBackup.uploads.flush()
         for log in backedUpLogs {
             guard let writer = log.writer else { continue }
@@ -77,7 +77,8 @@ extension Controller: BackupCluster {
 
     var backedUpLogs: [BackedUpLog] {
         var logs: [BackedUpLog] = []
-        for group in groups.elements where group.record.state == .active && group.record.isLed {
+        for group in groups.elements where group.record.state == .active && group.record.isRaftGroup
+        {
             let id = group.record.id
             var log = BackedUpLog(id: id, group: id, writer: serving(id))
             // A new leader does not know at once how far the one before it has committed.

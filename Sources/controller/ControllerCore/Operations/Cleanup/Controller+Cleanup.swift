@@ -15,15 +15,15 @@ extension Controller: FormerShardCluster {
     func formerShard(inTheWayOf work: ShardWork) -> FormerShard? {
         guard work.moving != .none, let range = (shards[work.moving] ?? shards[work.shard])?.range
         else { return nil }
-        return leftovers.former.elements.first { status in
+        return pendingDeletions.former.elements.first { status in
             status.record.group == work.target && status.record.table == work.table
                 && status.record.range.overlaps(range)
         }?.record
     }
 
     mutating func releaseFormerShards(now: Instant, into effects: inout ControllerEffects) {
-        guard now >= leftovers.formerLookAt, !leftovers.former.isEmpty else { return }
-        leftovers.formerLookAt = now + settings.commandRetryDelay * 4
+        guard now >= pendingDeletions.formerLookAt, !pendingDeletions.former.isEmpty else { return }
+        pendingDeletions.formerLookAt = now + settings.commandRetryDelay * 4
         let inTheWay = operations.open.compactMap { status -> OperationID? in
             guard status.record.step == .forming, !operations.isHeldBack(status.record),
                 let work = status.record.work
@@ -31,7 +31,7 @@ extension Controller: FormerShardCluster {
             return formerShard(inTheWayOf: work)?.operation
         }
         var budget = runtime[.movesMax]
-        for var release in leftovers.former.elements {
+        for var release in pendingDeletions.former.elements {
             let action = release.sweep(
                 isInTheWay: inTheWay.contains(release.record.operation), budget: &budget, in: self,
                 now: now)
@@ -43,7 +43,7 @@ extension Controller: FormerShardCluster {
         _ id: OperationID, _ outcome: CommandOutcome, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard var release = leftovers.former[id] else { return }
+        guard var release = pendingDeletions.former[id] else { return }
         let action = release.observe(outcome, in: self, now: now)
         perform(action, of: release, now: now, into: &effects)
     }
@@ -65,7 +65,7 @@ extension Controller: FormerShardCluster {
                 shard: shard,
                 now: now, into: &effects)
         case .forget(let text):
-            leftovers.remove(id)
+            pendingDeletions.remove(id)
             var transaction = MetadataTransaction()
             transaction.changes.append(.delete(key: StoreKey.former(id)))
             decide(
@@ -78,15 +78,16 @@ extension Controller: FormerShardCluster {
             }
             return
         }
-        leftovers.update(id) { $0 = release }
+        pendingDeletions.update(id) { $0 = release }
     }
 
     // MARK: Retired replicas
 
     mutating func sweepRetired(now: Instant, into effects: inout ControllerEffects) {
-        guard now >= leftovers.retiredLookAt else { return }
-        leftovers.retiredLookAt = now + settings.commandTimeout
-        let commands = RetiredReplicaSweep(cluster: self, pending: leftovers).commands(now: now)
+        guard now >= pendingDeletions.retiredLookAt else { return }
+        pendingDeletions.retiredLookAt = now + settings.commandTimeout
+        let commands = RetiredReplicaSweep(cluster: self, pending: pendingDeletions).commands(
+            now: now)
         perform(commands, now: now, into: &effects)
     }
 
@@ -95,14 +96,14 @@ extension Controller: FormerShardCluster {
         _ report: ReplicaReport, of node: NodeID, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        if leftovers.retired[report.replica] == nil,
+        if pendingDeletions.retired[report.replica] == nil,
             let returned = RetiredReplica(returned: report, on: node, ids: ids, in: self)
         {
-            leftovers.keep(returned)
-            leftovers.retiredLookAt = .origin
+            pendingDeletions.keep(returned)
+            pendingDeletions.retiredLookAt = .origin
         }
-        guard leftovers.retired[report.replica] == nil else {
-            return leftovers.hear(
+        guard pendingDeletions.retired[report.replica] == nil else {
+            return pendingDeletions.hear(
                 LogEnd(term: report.lastTerm, index: report.lastIndex), of: report.replica)
         }
         guard let record = operations.working(on: report.group)?.record,
@@ -115,8 +116,9 @@ extension Controller: FormerShardCluster {
     /// The replicas that returned to a group which went on without them, each with a lower bound of the log
     /// entries that only it has. Those may include acknowledged writes.
     public var stranded: [(replica: RetiredReplica, entries: UInt64)] {
-        leftovers.retired.elements.compactMap { replica in
-            guard let end = replica.end, let last = leftovers.ends[replica.replica], last > end
+        pendingDeletions.retired.elements.compactMap { replica in
+            guard let end = replica.end, let last = pendingDeletions.ends[replica.replica],
+                last > end
             else { return nil }
             let common = min(last.index, end.index)
             return (replica, max(1, last.index.rawValue - common.rawValue))
@@ -128,7 +130,7 @@ extension Controller: FormerShardCluster {
         strandedOf id: GroupID, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        var replicas = leftovers.retired.elements.filter { $0.group == id && $0.end != nil }
+        var replicas = pendingDeletions.retired.elements.filter { $0.group == id && $0.end != nil }
         guard !replicas.isEmpty else {
             throw DatabaseError(
                 .refused, "group \(id) has no old replicas retained from a quorum recovery")
@@ -151,7 +153,7 @@ extension Controller: FormerShardCluster {
         _ id: ReplicaID, _ error: DatabaseError?, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard error == nil, let replica = leftovers.remove(id) else { return }
+        guard error == nil, let replica = pendingDeletions.remove(id) else { return }
         rules.observe(.replicaDeleted(replica.group), now: now)
         var transaction = MetadataTransaction()
         transaction.changes.append(.delete(key: StoreKey.retired(id)))

@@ -2,7 +2,7 @@ import KVBase
 import ShardCore
 
 protocol FormerShardCluster: ClusterState {
-    var leftovers: PendingDeletions { get }
+    var pendingDeletions: PendingDeletions { get }
     /// Returns whether `time` has passed since `at`, which is in milliseconds since 1970.
     func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool
 }
@@ -136,7 +136,7 @@ public struct FormerShardRelease: Sendable {
     private mutating func isNeededByMember(in cluster: some FormerShardCluster, now: Instant)
         -> Bool
     {
-        guard cluster.level >= .bulkTransfers, let moveEnd,
+        guard cluster.formatVersion >= .bulkTransfers, let moveEnd,
             let group = cluster.groups[moveEnd.group],
             cluster.tables.isActive(record.table), !isDisputed, cluster.runtime[.releaseAfter] > 0
         else { return false }
@@ -206,7 +206,7 @@ public struct FormerShardRelease: Sendable {
         }
         guard now >= sendAgainAt else { return nil }
         // Digests at different log indexes are not comparable, so a shard has one verification at a time.
-        if let other = cluster.leftovers.former.elements.first(where: {
+        if let other = cluster.pendingDeletions.former.elements.first(where: {
             $0.record.operation != record.operation && $0.provesOwner == shard.id
         }) {
             return wait(

@@ -40,7 +40,7 @@ struct RetiredReplicaSweep<Cluster: ClusterState> {
             return "it may have writes that its group lacks"
         }
         // Without a live majority, even an outdated replica may be the best copy that is left.
-        guard cluster.level >= .quorumRecovery,
+        guard cluster.formatVersion >= .quorumRecovery,
             let placements = cluster.groups[replica.group]?.record.placements,
             placements.count(where: { cluster.isLive(node: $0.node) }) <= placements.count / 2
         else { return nil }
@@ -73,7 +73,7 @@ extension RetiredReplica {
     ) {
         let id = report.replica
         guard id.rawValue < ids.replica, let group = cluster.groups[report.group],
-            group.record.isLed,
+            group.record.isRaftGroup,
             group.isServing, let leader = group.placementIndex(node: group.leader.node),
             let members = group.reports[leader]?.members, !members.isEmpty,
             !members.contains(where: { $0.replica == id }), group.place(of: id) == nil,

@@ -39,7 +39,7 @@ struct LeaderTransfer: OperationMachine {
     {
         let node = try cluster.nodes.find(name)
         let group = try cluster.find(group: id)
-        guard group.record.isLed else {
+        guard group.record.isRaftGroup else {
             throw DatabaseError(
                 .refused,
                 "group \(id) holds quorum tables, which use no leader; to replace its "

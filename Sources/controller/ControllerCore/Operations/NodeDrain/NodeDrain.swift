@@ -54,7 +54,7 @@ struct NodeDrain: OperationMachine {
         _ record: OperationRecord, _ node: NodeStatus, in cluster: some NodeDrainCluster
     ) -> OperationAction {
         if let arrival = cluster.arrival(at: node) { return .note(arrival.message) }
-        if cluster.hasSubstitute(node.record.id) {
+        if cluster.hasHintReplica(node.record.id) {
             return .note("waiting for its hints to be delivered")
         }
         return .end(record, as: .done, "\(node.record.name) holds no replica any more")

@@ -11,7 +11,7 @@ protocol NodeDrainCluster: ClusterState {
     /// Returns an error that describes a replica on its way to the node, or nil if there is none.
     func arrival(at node: NodeStatus) -> DatabaseError?
     /// Returns whether the node stores hints for the owners of a quorum table.
-    func hasSubstitute(_ node: NodeID) -> Bool
+    func hasHintReplica(_ node: NodeID) -> Bool
     func serves(_ group: GroupStatus) -> Bool
     func lackOfService(_ group: GroupStatus) -> String
     func checkMajority(of group: GroupStatus) throws(DatabaseError)
@@ -21,7 +21,7 @@ protocol NodeDrainCluster: ClusterState {
     func places(now: Instant) -> ReplicaPlacer
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID, _ freeSpace: ReplicaPlacer.Room, among placer: ReplicaPlacer
+        with only: NodeID, _ freeSpace: ReplicaPlacer.SpaceRequirement, among placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError>
     func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool,
@@ -35,7 +35,7 @@ extension Controller: NodeDrainCluster {
 
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID, _ freeSpace: ReplicaPlacer.Room, among placer: ReplicaPlacer
+        with only: NodeID, _ freeSpace: ReplicaPlacer.SpaceRequirement, among placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
         choose(group, replacing: old, preference, with: only, freeSpace, in: placer)
     }

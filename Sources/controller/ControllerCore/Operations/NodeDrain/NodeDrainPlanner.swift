@@ -60,7 +60,7 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
             if let arrival = cluster.arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
-                cluster.hasSubstitute(node.record.id)
+                cluster.hasHintReplica(node.record.id)
                     ? "\(name) holds only hints, so there is nothing to replace; use: "
                         + Shell.kvctl("node drain", name)
                     : "\(name) holds no replica: there is nothing to replace")
@@ -127,7 +127,7 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
     func planDrain(of name: String) throws(DatabaseError) -> [Replacement] {
         let node = try cluster.nodes.find(name)
         try cluster.checkUnoccupied(node)
-        guard !node.groups.isEmpty || cluster.hasSubstitute(node.record.id) else {
+        guard !node.groups.isEmpty || cluster.hasHintReplica(node.record.id) else {
             if let arrival = cluster.arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,

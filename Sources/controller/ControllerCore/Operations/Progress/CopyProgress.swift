@@ -48,7 +48,7 @@ public struct CopyProgress: Sendable {
     }
 
     /// A node reports that it holds the copy back.
-    mutating func noteThrottled(now: Instant) { throttledAt = now }
+    mutating func recordThrottled(now: Instant) { throttledAt = now }
 
     /// A copy that clients starve of CPU time leaves its rate unused, and stops reporting the flag. So it is remembered.
     private var isThrottled: Bool {
@@ -117,7 +117,7 @@ public struct CopyProgress: Sendable {
     }
 
     /// Like `bytesPerSecond`, but available from the first arrival on.
-    func pace(now: Instant) -> CopySpeed? {
+    func speed(now: Instant) -> CopySpeed? {
         let start = Span(
             time: Nanoseconds(first.time.count / firstSliceCost), bytes: first.bytes + bytesInFlight
         )

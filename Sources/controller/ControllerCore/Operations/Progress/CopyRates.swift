@@ -26,13 +26,13 @@ struct CopyRates: Sendable {
     var shard: UInt64? { move?.bytesPerSecond }
     var replica: UInt64? { fill?.bytesPerSecond }
 
-    mutating func didVerify(_ bytes: UInt64, copiedAt pace: CopySpeed?, in time: Nanoseconds) {
-        guard let pace, !pace.isThrottled, bytes >= CopySpeed.significantBytes,
-            let rate = CopySpeed.rate(of: Self.cost(bytes, pace), in: time)
+    mutating func didVerify(_ bytes: UInt64, copiedAt speed: CopySpeed?, in time: Nanoseconds) {
+        guard let speed, !speed.isThrottled, bytes >= CopySpeed.significantBytes,
+            let rate = CopySpeed.rate(of: Self.cost(bytes, speed), in: time)
         else { return }
         verification = CopySpeed(bytesPerSecond: rate)
         // Waiting for heartbeats dominates the share of a short copy.
-        let copy = pace.milliseconds(for: bytes)
+        let copy = speed.milliseconds(for: bytes)
         guard copy >= 1_000 else { return }
         verificationPercent = min(100, max(10, time.millisecondsRoundedUp * 100 / copy))
     }
@@ -41,21 +41,21 @@ struct CopyRates: Sendable {
 
     /// Of a moved shard. Its copy has read the same records on the same nodes, so the copy's pace already reflects
     /// their number and size, the load of the machines and `copy.rate`.
-    func milliseconds(toVerify bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
-        guard let pace else { return (verification ?? Self.usualReading).milliseconds(for: bytes) }
-        let percent = pace.isThrottled ? Self.usualVerificationPercent : verificationPercent
-        return pace.milliseconds(for: bytes) * percent / 100
+    func milliseconds(toVerify bytes: UInt64, copiedAt speed: CopySpeed?) -> UInt64 {
+        guard let speed else { return (verification ?? Self.usualReading).milliseconds(for: bytes) }
+        let percent = speed.isThrottled ? Self.usualVerificationPercent : verificationPercent
+        return speed.milliseconds(for: bytes) * percent / 100
     }
 
     /// The pace of an unthrottled restore depends on the backup destination, which a verification does not read.
-    func milliseconds(toVerifyRestored bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
-        guard let pace, !pace.isThrottled else {
-            return milliseconds(toVerify: bytes, copiedAt: pace)
+    func milliseconds(toVerifyRestored bytes: UInt64, copiedAt speed: CopySpeed?) -> UInt64 {
+        guard let speed, !speed.isThrottled else {
+            return milliseconds(toVerify: bytes, copiedAt: speed)
         }
-        let cost = Self.cost(bytes, pace)
+        let cost = Self.cost(bytes, speed)
         if let verification { return verification.milliseconds(for: cost) }
         // The usual rate is too low for fast hardware.
-        return min(Self.usualReading.milliseconds(for: cost), pace.milliseconds(for: bytes) / 3)
+        return min(Self.usualReading.milliseconds(for: cost), speed.milliseconds(for: bytes) / 3)
     }
 
     /// The last step of a restore, which backs up `bytes` of the new table. An unlimited restore takes three times
@@ -64,20 +64,20 @@ struct CopyRates: Sendable {
     ///
     /// Finished shards are backed up while the `uncopied` bytes are restored. That work delays the copy, and does not
     /// shorten the fixed wait at the end.
-    func milliseconds(toBackUp bytes: UInt64, copiedAt pace: CopySpeed?, uncopied: UInt64 = 0)
+    func milliseconds(toBackUp bytes: UInt64, copiedAt speed: CopySpeed?, uncopied: UInt64 = 0)
         -> UInt64
     {
-        let copy = pace?.milliseconds(for: bytes) ?? 0
-        let reading = Self.usualReading.milliseconds(for: Self.cost(bytes, pace))
-        let working = pace?.isThrottled == true ? 0 : 8 * reading
+        let copy = speed?.milliseconds(for: bytes) ?? 0
+        let reading = Self.usualReading.milliseconds(for: Self.cost(bytes, speed))
+        let working = speed?.isThrottled == true ? 0 : 8 * reading
         let wait = DataBackup.lagMax.millisecondsRoundedUp
-        let early = (pace?.milliseconds(for: min(bytes, uncopied)) ?? 0) / 3
+        let early = (speed?.milliseconds(for: min(bytes, uncopied)) ?? 0) / 3
         return max(wait, copy / 3, copy - min(copy, working)) + min(wait, early)
     }
 
-    private static func cost(_ bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
+    private static func cost(_ bytes: UInt64, _ speed: CopySpeed?) -> UInt64 {
         let bytes = min(bytes, CopySpeed.bytesMax)
-        return bytes + bytes / max(1, pace?.recordBytes ?? .max) * recordCost
+        return bytes + bytes / max(1, speed?.recordBytes ?? .max) * recordCost
     }
 
     // MARK: Plans; nil until a copy was timed
@@ -85,11 +85,11 @@ struct CopyRates: Sendable {
     /// To copy and verify a shard. `limit` is `copy.rate`, if it is set for the cluster.
     func seconds(toMove bytes: UInt64, limit: UInt64? = nil) -> UInt64? {
         guard bytes > 0 else { return 0 }
-        var pace = move
-        if let limit, limit < pace?.bytesPerSecond ?? .max {
-            pace = CopySpeed(bytesPerSecond: limit, isThrottled: true)
+        var speed = move
+        if let limit, limit < speed?.bytesPerSecond ?? .max {
+            speed = CopySpeed(bytesPerSecond: limit, isThrottled: true)
         }
-        guard let move = pace else { return nil }
+        guard let move = speed else { return nil }
         return TimeEstimate.seconds(
             move.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: move))
     }
@@ -97,10 +97,10 @@ struct CopyRates: Sendable {
     /// To copy, verify and back up a table.
     func seconds(toRestore bytes: UInt64) -> UInt64? {
         guard bytes > 0 else { return 0 }
-        guard let pace = restore ?? move else { return nil }
+        guard let speed = restore ?? move else { return nil }
         return TimeEstimate.seconds(
-            pace.milliseconds(for: bytes) + milliseconds(toVerifyRestored: bytes, copiedAt: pace)
-                + milliseconds(toBackUp: bytes, copiedAt: pace))
+            speed.milliseconds(for: bytes) + milliseconds(toVerifyRestored: bytes, copiedAt: speed)
+                + milliseconds(toBackUp: bytes, copiedAt: speed))
     }
 
     /// To fill new replicas: one at a time on each disk, and `parallelMax` in all.

@@ -17,14 +17,14 @@ public struct TimeEstimate: Equatable, Sendable {
 extension TimeEstimate {
     /// Of a running copy of `total` bytes. `following`: the milliseconds of the later phases.
     init(_ copy: CopyProgress, total: UInt64, now: Instant, following: (CopySpeed) -> UInt64) {
-        guard let pace = copy.pace(now: now) else { return }
-        bytesPerSecond = pace.bytesPerSecond
+        guard let speed = copy.speed(now: now) else { return }
+        bytesPerSecond = speed.bytesPerSecond
         // A copy that has passed its total may go on for any time.
         guard copy.bytes <= total else { return }
         let left = total - copy.bytes
-        let rest = pace.milliseconds(for: left - min(copy.bytesInFlight, left / 2))
+        let rest = speed.milliseconds(for: left - min(copy.bytesInFlight, left / 2))
         let unreported = copy.unreportedTime(now: now).millisecondsRoundedUp
-        milliseconds = rest - min(rest, unreported) + following(pace)
+        milliseconds = rest - min(rest, unreported) + following(speed)
     }
 
     /// Of a later phase that is expected to take `phase` milliseconds.
@@ -70,10 +70,10 @@ extension Controller {
         -> TimeEstimate
     {
         let (rates, last) = (operations.rates, status.lastCopy)
-        func backup(_ bytes: UInt64, _ pace: CopySpeed?, uncopied: UInt64 = 0) -> UInt64 {
+        func backup(_ bytes: UInt64, _ speed: CopySpeed?, uncopied: UInt64 = 0) -> UInt64 {
             guard status.record.kind != .drill else { return 0 }
             return rates.milliseconds(
-                toBackUp: hasDataBackup ? bytes : 0, copiedAt: pace, uncopied: uncopied)
+                toBackUp: hasDataBackup ? bytes : 0, copiedAt: speed, uncopied: uncopied)
         }
         if let last, [.naming, .writing].contains(status.record.step) {
             return TimeEstimate(

@@ -15,7 +15,7 @@ extension Controller: QuorumRecoveryCluster {
         _ id: GroupID, from wanted: String?, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        guard try find(group: id).record.isLed else {
+        guard try find(group: id).record.isRaftGroup else {
             let new = try OwnerRecovery.start(
                 planOwnerLoss(of: id, from: wanted, now: now), in: self)
             try giveUpRestores(in: id, now: now, into: &effects)
@@ -56,8 +56,8 @@ extension Controller: QuorumRecoveryCluster {
                 for command in operations.restartStep(of: id) { outbox.forget(command) }
             }
         }
-        for former in leftovers.former.elements {
-            leftovers.update(former.record.operation) { $0.restart() }
+        for former in pendingDeletions.former.elements {
+            pendingDeletions.update(former.record.operation) { $0.restart() }
         }
     }
 }

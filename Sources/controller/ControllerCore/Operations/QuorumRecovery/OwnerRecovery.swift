@@ -37,11 +37,11 @@ enum OwnerRecovery {
         }
         let shards = cluster.owners.of(id)
         // A replica that is still receiving its copy is not an owner yet, and may be replaced by another one.
-        let members = group.stored.places.filter { placement in
+        let members = group.stored.members.filter { placement in
             group.record.placements.contains(placement)
                 || shards.contains { status in
                     status.placement.owners.contains(placement.replica)
-                        && status.placement.newcomer != placement.replica
+                        && status.placement.joiningOwner != placement.replica
                 }
         }
         let left = members.filter { !cluster.isLost($0, of: group) }
@@ -118,7 +118,7 @@ enum OwnerRecovery {
         let event = ClusterEvent.quorumRecovered(
             group: record.group, left: loss.left.count, wanted: group.wanted, isQuorumTable: true)
         let outcome =
-            "\(event.text(at: cluster.level)), without \(cluster.names(of: loss.lost)); repair adds the others"
+            "\(event.text(at: cluster.formatVersion)), without \(cluster.names(of: loss.lost)); repair adds the others"
         let lost = loss.lost.map(\.replica)
         let owners = cluster.owners.of(record.group).map {
             $0.record.with($0.placement.without(lost))

@@ -19,8 +19,8 @@ struct QuorumRecovery: OperationMachine {
     static func start(_ plan: QuorumRecoveryPlan, in cluster: some ClusterState) -> NewOperation {
         var record = OperationRecord(
             kind: .revive, step: .moving, group: plan.group, new: plan.chosen)
-        record.end = plan.replicas.first { $0.place == plan.chosen }?.end
-        let lost = plan.replicas.filter { !$0.isLeft && $0.place != plan.chosen }.map(\.place)
+        record.end = plan.replicas.first { $0.member == plan.chosen }?.end
+        let lost = plan.replicas.filter { !$0.isLeft && $0.member != plan.chosen }.map(\.member)
         return NewOperation(
             change: OperationChange(record: record),
             description:
@@ -34,7 +34,7 @@ struct QuorumRecovery: OperationMachine {
         guard let group = cluster.groups[operation.record.group], !group.isStoring else {
             return []
         }
-        guard group.record.isLed else {
+        guard group.record.isRaftGroup else {
             return OwnerRecovery.advance(operation.record, group, in: cluster)
         }
         let survivors = SurvivingReplicas(of: group, in: cluster)
@@ -71,7 +71,8 @@ struct QuorumRecovery: OperationMachine {
         guard cluster.nodes[record.new.node]?.isLive == true else {
             return [.note("\(cluster.name(record.new.node)) sends no heartbeats")]
         }
-        let voters = survivors.replicas.filter { $0.isLeft || $0.place == record.new }.map(\.place)
+        let voters = survivors.replicas.filter { $0.isLeft || $0.member == record.new }.map(
+            \.member)
         let term = Term(group.highestTerm.rawValue + Self.termJump)
         return [
             .sendToNode(
@@ -95,10 +96,10 @@ struct QuorumRecovery: OperationMachine {
         let event = ClusterEvent.quorumRecovered(
             group: record.group, left: kept.count, wanted: group.wanted, isQuorumTable: false)
         var outcome =
-            "\(event.text(at: cluster.level)), led by "
+            "\(event.text(at: cluster.formatVersion)), led by "
             + "\(cluster.name(group.leader.node)); repair adds the others"
         var actions: [OperationAction] = []
-        if cluster.level >= .adoptedShards {
+        if cluster.formatVersion >= .adoptedShards {
             guard let (id, action) = Reconciliation.follow(record, among: cluster.operations)
             else { return [] }
             actions.append(action)
@@ -106,8 +107,8 @@ struct QuorumRecovery: OperationMachine {
         }
         // A replica that is already back must be judged before its next report.
         for replica in survivors.replicas
-        where replica.lastIndex != nil && lost.contains(replica.place) {
-            actions.append(.rememberLogEnd(replica.end, of: replica.place.replica))
+        where replica.lastIndex != nil && lost.contains(replica.member) {
+            actions.append(.rememberLogEnd(replica.end, of: replica.member.replica))
         }
         let retired = lost.map {
             RetiredReplica(

@@ -4,7 +4,7 @@ import ShardCore
 /// The planned effect of an unsafe quorum recovery.
 public struct QuorumRecoveryPlan: Sendable {
     public struct Replica: Sendable {
-        public var place: Placement
+        public var member: Placement
         public var isLeft: Bool
         /// It runs but does not stand for election, because it missed its promotion or lost the end of its log. It does
         /// not count towards a majority, but may still have the longest log.
@@ -17,7 +17,7 @@ public struct QuorumRecoveryPlan: Sendable {
 
         /// Orders replicas by the ends of their logs. Among equal logs, the lowest ID is last.
         static func isShorter(_ left: Replica, _ right: Replica) -> Bool {
-            (left.end, right.place.replica) < (right.end, left.place.replica)
+            (left.end, right.member.replica) < (right.end, left.member.replica)
         }
     }
 
@@ -30,7 +30,7 @@ public struct QuorumRecoveryPlan: Sendable {
 
     /// The log of the chosen replica ends at this index.
     public var lastIndex: LogIndex {
-        replicas.first { $0.place == chosen }?.lastIndex ?? LogIndex.none
+        replicas.first { $0.member == chosen }?.lastIndex ?? LogIndex.none
     }
 
     /// The number of entries that are known to have followed it.
@@ -46,11 +46,11 @@ extension QuorumRecoveryPlan {
         throws(DatabaseError)
     {
         let id = group.record.id
-        guard cluster.level >= .quorumRecovery else {
+        guard cluster.formatVersion >= .quorumRecovery else {
             throw DatabaseError(
                 .refused,
                 "unsafe quorum recovery needs format version 2, but the cluster is at "
-                    + "\(cluster.level.rawValue): see kvctl upgrade status")
+                    + "\(cluster.formatVersion.rawValue): see kvctl upgrade status")
         }
         guard group.record.state == .active else {
             throw DatabaseError(
@@ -81,11 +81,11 @@ extension QuorumRecoveryPlan {
         var chosen = usable.max(by: Replica.isShorter)
         if let wanted {
             let node = try cluster.nodes.find(wanted).record.id
-            chosen = usable.first { $0.place.node == node }
+            chosen = usable.first { $0.member.node == node }
         }
         guard let chosen else {
             let names = (usable.isEmpty ? replicas : usable).compactMap {
-                cluster.nodes[$0.place.node]?.startTarget
+                cluster.nodes[$0.member.node]?.startTarget
             }
             throw DatabaseError(
                 .refused,
@@ -97,7 +97,7 @@ extension QuorumRecoveryPlan {
                         + "\(names.joined(separator: ", ")) \(names.count == 1 ? "does" : "do")")
         }
         self.init(
-            group: id, replicas: replicas, chosen: chosen.place,
+            group: id, replicas: replicas, chosen: chosen.member,
             committed: group.logs.committed.index)
     }
 }

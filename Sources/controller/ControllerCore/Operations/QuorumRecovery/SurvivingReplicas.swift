@@ -24,7 +24,7 @@ struct SurvivingReplicas {
             let isRunning = nodes[placement.node]?.isLive == true && report?.state == .active
             let isLacking = lacking.contains(placement.node)
             return QuorumRecoveryPlan.Replica(
-                place: placement, isLeft: isRunning && !isLacking, isLacking: isLacking,
+                member: placement, isLeft: isRunning && !isLacking, isLacking: isLacking,
                 lastIndex: report?.lastIndex, lastTerm: report?.lastTerm ?? .none)
         }
         awaitedNode = placements.map(\.node).first { nodes[$0]?.mayComeBack == true }

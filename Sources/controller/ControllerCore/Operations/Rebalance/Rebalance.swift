@@ -5,7 +5,7 @@ import ShardCore
 protocol RebalanceCluster: ClusterState {
     var balance: ClusterBalance { get }
     /// When this controller became active.
-    var actingSince: Instant { get }
+    var activeSince: Instant { get }
     /// Whether the automatic balancer is in the middle of a plan.
     var isBalancerBusy: Bool { get }
 
@@ -78,7 +78,7 @@ struct Rebalance: OperationMachine {
         let wait = hasMovedLoad == true ? Self.countingTime : Self.settlingTime
         let isSettled =
             !cluster.isBalancerBusy
-            && (parts.isEmpty && now - cluster.actingSince >= Self.settlingTime
+            && (parts.isEmpty && now - cluster.activeSince >= Self.settlingTime
                 || now - operation.progressedAt >= wait)
         if let step = cluster.nextRebalanceStep(
             limits, isSettled: isSettled, balancesLoad: parts.count < Self.stepsMax)

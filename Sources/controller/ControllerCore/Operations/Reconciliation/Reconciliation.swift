@@ -16,7 +16,7 @@ struct Reconciliation: OperationMachine {
         /// The number of commands without an outcome.
         var awaited = 1
         /// This is nil until the group has responded, and again once it was told to change them.
-        var shards: [ShardHolding]?
+        var shards: [ShardInventory]?
         var askAgainAt: Instant
     }
 
@@ -110,7 +110,7 @@ struct Reconciliation: OperationMachine {
     {
         var current = SortedRecords<GroupID, Listing>()
         var requests: [OperationAction] = []
-        for status in cluster.groups.elements where status.record.isLed {
+        for status in cluster.groups.elements where status.record.isRaftGroup {
             let group = status.record.id
             guard let leader = cluster.serving(group) else { continue }
             let (changes, term) = (cluster.shards.changes(in: group), status.leader.term)
@@ -211,7 +211,7 @@ struct Reconciliation: OperationMachine {
 
     /// Returns nil while `_keys` does not exist, because no name has a claim then.
     private func unclaimedTables(in tables: Tables, before firstNewTable: TableID) -> [Table]? {
-        guard let keys = tables.id(named: Table.ofNames), tables.isActive(keys) else { return nil }
+        guard let keys = tables.id(named: Table.keyspace), tables.isActive(keys) else { return nil }
         return tables.named.filter {
             $0.database == nil && $0.id < firstNewTable && tables.isActive($0.id)
                 && !claimed.contains($0.id)
@@ -258,7 +258,7 @@ struct Reconciliation: OperationMachine {
         in cluster: some ReconciliationCluster, now: Instant
     ) -> [OperationAction] {
         var actions: [OperationAction] = []
-        if cluster.level >= .hashConversion {
+        if cluster.formatVersion >= .hashConversion {
             actions = [.expectClaim(of: error?.table, underNameOf: table)]
             // The claim met that of another table, which the next attempt replaces.
             if error?.table != nil { return actions }

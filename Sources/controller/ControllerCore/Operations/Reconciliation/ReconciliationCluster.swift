@@ -6,7 +6,7 @@ protocol ReconciliationCluster: ClusterState {
     var ids: IDAllocators { get }
     /// When the metadata was last restored, in milliseconds since 1970; 0 for never.
     var restoredAt: UInt64 { get }
-    var leftovers: PendingDeletions { get }
+    var pendingDeletions: PendingDeletions { get }
 
     /// Returns the live node that uploads the group's data backup.
     func backupUploader(of group: GroupID) -> NodeID?

@@ -23,13 +23,13 @@ struct ReconciliationPlan {
 
     private struct Held {
         var group: GroupID
-        var holding: ShardHolding
+        var inventory: ShardInventory
 
-        var shard: Shard { holding.shard }
+        var shard: Shard { inventory.shard }
         /// Whether the group accepts writes for the shard.
-        var isLive: Bool { holding.isServing && !holding.isRestoring }
+        var isLive: Bool { inventory.isServing && !inventory.isRestoring }
         /// If two groups hold the same keys, the records of the one with the higher rank survive.
-        var rank: (Int, Epoch) { (holding.partner == nil ? 1 : 0, shard.epoch) }
+        var rank: (Int, Epoch) { (inventory.partner == nil ? 1 : 0, shard.epoch) }
     }
 
     private struct Place: Hashable {
@@ -53,7 +53,7 @@ struct ReconciliationPlan {
     /// The groups that have not reported their shards. Keys that no other group has wait for them.
     private let silent: [GroupID]
     // All for look-up only.
-    private var holdings: [Place: ShardHolding] = [:]
+    private var holdings: [Place: ShardInventory] = [:]
     private var held: [TableID: [Held]] = [:]
     private var mapped: [TableID: [Shard]] = [:]
     /// Shards of the map that their groups hold.
@@ -64,19 +64,20 @@ struct ReconciliationPlan {
     /// `groups` lists the shards of each serving group, as reported since they last changed in the
     /// map. Tables from `firstNewTable` on were created after the quorum recovery.
     init(
-        _ cluster: some ReconciliationCluster, _ groups: [(id: GroupID, shards: [ShardHolding])],
+        _ cluster: some ReconciliationCluster, _ groups: [(id: GroupID, shards: [ShardInventory])],
         firstNewTable: TableID
     ) {
         self.cluster = cluster
         let reported = Set(groups.map(\.id))
         self.reported = reported
         silent = cluster.groups.elements.map(\.record).filter {
-            $0.isLed && $0.state == .active && !reported.contains($0.id)
+            $0.isRaftGroup && $0.state == .active && !reported.contains($0.id)
         }.map(\.id)
-        let all = groups.flatMap { group in group.shards.map { Held(group: group.id, holding: $0) }
+        let all = groups.flatMap { group in
+            group.shards.map { Held(group: group.id, inventory: $0) }
         }
         for one in all {
-            holdings[Place(group: one.group, shard: one.shard.id)] = one.holding
+            holdings[Place(group: one.group, shard: one.shard.id)] = one.inventory
             held[one.shard.table, default: []].append(one)
         }
         if let group = silent.first { wait = "group \(group) has no serving leader" }
@@ -139,7 +140,7 @@ struct ReconciliationPlan {
         }
         let holders = holders(of: shard)
         guard !holders.contains(where: { finishCopy(of: $0) }) else { return }
-        let whole = holders.filter { $0.holding.partner == nil }
+        let whole = holders.filter { $0.inventory.partner == nil }
         let isComplete = shard.range.without(whole.map(\.shard.range)).isEmpty
         guard isComplete || silent.isEmpty else { return }
         guard !hasSilentFormerCopy(shard) else { return }
@@ -157,7 +158,7 @@ struct ReconciliationPlan {
 
     /// Whether a group that has not reported has a former copy, which may be newer than the others.
     private func hasSilentFormerCopy(_ shard: Shard) -> Bool {
-        cluster.leftovers.former.elements.map(\.record).contains {
+        cluster.pendingDeletions.former.elements.map(\.record).contains {
             silent.contains($0.group) && $0.table == shard.table && $0.range.overlaps(shard.range)
         }
     }
@@ -165,13 +166,13 @@ struct ReconciliationPlan {
     /// Whether this copy has only some of the records, and is replaced by complete but older ones.
     private func losesWrites(_ one: Held, to whole: [Held]) -> Bool {
         let newer = whole.filter { $0.shard.epoch > one.shard.epoch }.map(\.shard.range)
-        return one.holding.partner != nil && !one.shard.range.without(newer).isEmpty
+        return one.inventory.partner != nil && !one.shard.range.without(newer).isEmpty
     }
 
     /// A group that was copying the keys has the newest writes, so it first finishes the copy.
     /// Returns false if it was not copying, or if no group has the remaining records.
     private mutating func finishCopy(of one: Held) -> Bool {
-        guard case .importing(let source) = one.holding.standing else { return false }
+        guard case .importing(let source) = one.inventory.standing else { return false }
         let (id, epoch) = (one.shard.id, one.shard.epoch)
         if silent.contains(source) { return true }
         if source != .none {
@@ -222,14 +223,16 @@ struct ReconciliationPlan {
     /// A group must freeze keys before it gives them up. Otherwise a backup would keep following
     /// them in its log, or mistake their removal for the end of the table.
     private mutating func freeze(_ one: Held) {
-        send(.fence(one.shard.id, one.shard.epoch, to: one.holding.partner ?? .none), to: one.group)
+        send(
+            .fence(one.shard.id, one.shard.epoch, to: one.inventory.partner ?? .none), to: one.group
+        )
     }
 
     // MARK: Moves under way
 
     /// The other group of a moving shard must hold it frozen, at the previous epoch.
     private mutating func completePair(of one: Held) {
-        guard let partner = one.holding.partner, cluster.tables.isActive(one.shard.table) else {
+        guard let partner = one.inventory.partner, cluster.tables.isActive(one.shard.table) else {
             return
         }
         guard reported.contains(partner) else { return keepAll(of: one.shard) }
@@ -241,7 +244,7 @@ struct ReconciliationPlan {
             guard former.shard.epoch == wanted.epoch, former.isServing else { return }
             send(.fence(wanted.id, wanted.epoch, to: one.group), to: partner)
         } else {
-            supply(wanted, one.holding.partitioning)
+            supply(wanted, one.inventory.partitioning)
         }
         unsettled.insert(partner)
     }
@@ -253,12 +256,12 @@ struct ReconciliationPlan {
     /// Gives a group the shard that is being copied from it, if it has missed that shard.
     private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
         keepAll(of: shard)
-        let whole = holders(of: shard).filter { $0.holding.partner == nil }
+        let whole = holders(of: shard).filter { $0.inventory.partner == nil }
         let lacking = shard.range.without(
             whole.filter { $0.group == shard.group }.map(\.shard.range))
         // During a rollback, the other group still has the earlier records.
         if !lacking.isEmpty, let record = cluster.operations.working(on: shard.id)?.record,
-            record.work?.isTurned == false, let mapped = cluster.shards[shard.id]
+            record.work?.isReversed == false, let mapped = cluster.shards[shard.id]
         {
             if whole.contains(where: { lacking.contains(where: $0.shard.range.overlaps) }) {
                 change = change ?? .end(record.id, mapped)
@@ -301,8 +304,8 @@ struct ReconciliationPlan {
         {
             return true
         }
-        return !one.holding.isServing
-            && cluster.leftovers.former.elements.contains {
+        return !one.inventory.isServing
+            && cluster.pendingDeletions.former.elements.contains {
                 $0.record.group == one.group && $0.record.shard == id
                     && $0.record.epoch == epoch.next().next()
             }

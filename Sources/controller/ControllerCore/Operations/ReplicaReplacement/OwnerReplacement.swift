@@ -53,7 +53,7 @@ struct OwnerReplacement {
     /// Makes reads use the new replica instead of the old one, once every shard is copied.
     private func beginReads(in cluster: some QuorumGroupState) -> [OperationAction] {
         // A silent node could neither revoke its report nor announce a loss, so its report does not count.
-        let reporting = group.stored.places.filter { placement in
+        let reporting = group.stored.members.filter { placement in
             cluster.nodes[placement.node].map { $0.isLive && $0.hasReported } == true
         }.map(\.replica)
         let filled = shards.count { $0.fillers.contains(where: reporting.contains) }
@@ -73,11 +73,12 @@ struct OwnerReplacement {
         }
         // With READ 1, every former owner would have to respond, including the dead one that is being
         // replaced. Weak tables allow stale reads, so they do not wait for lost owners.
-        let lost = group.stored.places.filter { cluster.isLost($0, of: group) }.map(\.replica)
+        let lost = group.stored.members.filter { cluster.isLost($0, of: group) }.map(\.replica)
         let mayFinish = shards.allSatisfy { status in
-            guard let terms = cluster.table(of: status)?.quorum else { return true }
-            let excused: [ReplicaID] = terms.isWeak && 2 * terms.reads <= terms.copies ? lost : []
-            return status.placement.mayFinish(stored: status.settled + excused, terms)
+            guard let policy = cluster.table(of: status)?.quorum else { return true }
+            let excused: [ReplicaID] =
+                policy.isWeak && 2 * policy.reads <= policy.copies ? lost : []
+            return status.placement.mayFinish(stored: status.settled + excused, policy)
         }
         guard mayFinish else { return [] }
         let owners = shards.map { $0.record.with($0.placement.finished()) }

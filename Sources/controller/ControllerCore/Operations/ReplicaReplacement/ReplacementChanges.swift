@@ -24,14 +24,14 @@ struct ReplacementChanges {
             : .replicaReplaced(
                 group: record.group, from: cluster.name(record.old.node), to: newNode)
         let outcome =
-            event.text(at: cluster.level)
+            event.text(at: cluster.formatVersion)
             + (isAddition ? ", \(next.group.placements.count) of \(group.wanted)" : "")
             + (record.isCancelled ? "; the cancellation came too late" : "")
         var change = OperationChange(
             record: record, group: next, owners: owners,
             nodes: [cluster.nodes.recordInUse(record.new.node)])
         // A replica that a quorum recovery has retired meanwhile stays protected: it may hold unique writes.
-        if record.old != .nowhere, cluster.leftovers.retired[record.old.replica] == nil {
+        if record.old != .nowhere, cluster.pendingDeletions.retired[record.old.replica] == nil {
             change.retired = [retire(record.old, "\(outcome) (\(record.reason))")]
         }
         return [.finish(change, as: .done, outcome: outcome, event: event)]
@@ -146,7 +146,7 @@ struct ReplacementChanges {
         var retired = retire(record.new, outcome)
         retired.end = logEnd
         var actions: [OperationAction] = []
-        if logEnd != nil, let report = cluster.groups.newcomers[retired.replica] {
+        if logEnd != nil, let report = cluster.groups.joiningOwners[retired.replica] {
             let last = LogEnd(term: report.lastTerm, index: report.lastIndex)
             actions.append(.rememberLogEnd(last, of: retired.replica))
         }

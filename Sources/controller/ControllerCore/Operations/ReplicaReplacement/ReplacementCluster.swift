@@ -5,7 +5,7 @@ import ShardCore
 
 protocol ReplacementCluster: QuorumGroupState {
     var ids: IDAllocators { get }
-    var leftovers: PendingDeletions { get }
+    var pendingDeletions: PendingDeletions { get }
     /// Returns milliseconds since 1970, or 0 if the time is unknown.
     func wallClock(_ now: Instant) -> UInt64
     func bytes(of group: GroupID) -> UInt64
@@ -62,14 +62,14 @@ extension ClusterState {
         for (placement, report) in zip(group.record.placements, group.reports) {
             consider(report, on: placement.node)
         }
-        consider(groups.newcomers[record.new.replica], on: record.new.node)
+        consider(groups.joiningOwners[record.new.replica], on: record.new.node)
         return best
     }
 
     /// Returns whether the node of the operation's new replica has confirmed or reported that replica.
     func isCreated(by record: OperationRecord, isConfirmed: Bool) -> Bool {
         guard record.step == .creating else { return record.step != .proposed }
-        return isConfirmed || groups.newcomers[record.new.replica] != nil
+        return isConfirmed || groups.joiningOwners[record.new.replica] != nil
     }
 
     /// Returns why a new replica will never be ready, or nil.
@@ -79,7 +79,7 @@ extension ClusterState {
         if node?.lostExtras.replicas.contains(new.replica) == true {
             return "\(name(new.node)) has lost the new replica"
         }
-        return groups.newcomers[new.replica]?.state == .failed
+        return groups.joiningOwners[new.replica]?.state == .failed
             ? "the new replica on \(name(new.node)) failed" : nil
     }
 }

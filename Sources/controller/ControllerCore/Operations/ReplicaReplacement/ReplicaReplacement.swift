@@ -62,7 +62,9 @@ struct ReplicaReplacement: OperationMachine {
     ) -> [OperationAction] {
         let record = operation.record
         guard let group = cluster.groups[record.group] else { return [] }
-        guard group.record.isLed else { return advance(operation, owners: group, cluster, now) }
+        guard group.record.isRaftGroup else {
+            return advance(operation, owners: group, cluster, now)
+        }
         let changes = ReplacementChanges(record)
         let leader = cluster.leaderView(of: record)
         if let leader, Self.isSwapped(record, leader.report.members) {
@@ -104,7 +106,7 @@ struct ReplicaReplacement: OperationMachine {
         if step.isInterruptible {
             if operation.isPaused {
                 // Any member may be the one that drives the copy of a shard.
-                let live = group.stored.places.map(\.node).filter(cluster.isLive(node:))
+                let live = group.stored.members.map(\.node).filter(cluster.isLive(node:))
                 return hold(operation, on: live, cluster)
             }
             if record.isRepair, let reason = cluster.needlessness(of: record, in: group) {
@@ -147,9 +149,9 @@ struct ReplicaReplacement: OperationMachine {
             return [.measure(.idle), .note(obstacle)]
         }
         var shown = group.stored.shown
-        if !shown.isLed { shown.placements.append(record.new) }
+        if !shown.isRaftGroup { shown.placements.append(record.new) }
         let create = OperationAction.sendToNode(
-            shown.isLed
+            shown.isRaftGroup
                 ? .createLearner(shown, record.new) : .createReplica(shown, record.new.replica),
             record.new.node)
         if operation.isAwaitingOutcome { return [.note("\(node) does not respond"), create] }
@@ -204,13 +206,13 @@ struct ReplicaReplacement: OperationMachine {
         _ record: OperationRecord, _ group: GroupStatus, _ cluster: some ReplacementCluster,
         _ now: Instant
     ) -> [OperationAction] {
-        guard cluster.level >= .bulkTransfers, step.mayBeCopying, now >= sendSourcesAt,
+        guard cluster.formatVersion >= .bulkTransfers, step.mayBeCopying, now >= sendSourcesAt,
             cluster.isLive(node: record.new.node)
         else { return [] }
         let healthy = group.record.placements.filter { placement in
             guard placement.replica != record.old.replica, let node = cluster.nodes[placement.node]
             else { return false }
-            return node.isLive && !node.isIll && !cluster.isLagging(placement.replica)
+            return node.isLive && !node.isDegraded && !cluster.isLagging(placement.replica)
         }
         sendSourcesAt = now + cluster.settings.commandTimeout
         let command = NodeCommand.Action.fillFrom(
@@ -229,7 +231,7 @@ struct ReplicaReplacement: OperationMachine {
             let learner = report.members.first(where: { $0.replica == record.new.replica })
         else { return [.measure(.idle)] }
         let isLive = cluster.isLive(node: record.new.node)
-        let ownReport = cluster.groups.newcomers[record.new.replica]
+        let ownReport = cluster.groups.joiningOwners[record.new.replica]
         let shortage = ownReport?.shortage.map {
             $0.description(of: record.group, on: cluster.name(record.new.node))
         }
@@ -252,7 +254,7 @@ struct ReplicaReplacement: OperationMachine {
         let lag = last - min(last, learner.match.rawValue)
         let keepsUp = watch.keepsUp(match: learner.match, leaderLast: report.lastIndex, now: now)
         guard learner.match != .none, lag <= Self.caughtUpEntries,
-            keepsUp || cluster.level < .bulkTransfers, ownReport?.state == .active, isLive
+            keepsUp || cluster.formatVersion < .bulkTransfers, ownReport?.state == .active, isLive
         else { return actions }
         // The swap must not leave the group without a live majority.
         let voters = record.voters(afterChanging: group)
@@ -279,7 +281,7 @@ struct ReplicaReplacement: OperationMachine {
         let most = max(bytes, operation.copied.bytes)
         let sent = learner.snapshotBytes ?? most
         // A copy that resumes repeats its last slices.
-        let hasRestarted = sent < (cluster.level >= .bulkTransfers ? most / 2 : most)
+        let hasRestarted = sent < (cluster.formatVersion >= .bulkTransfers ? most / 2 : most)
         let note =
             hasRestarted
             ? "the copy restarted and has reached \(UInt64(100).share(sent, of: most)) % "
@@ -294,7 +296,7 @@ struct ReplicaReplacement: OperationMachine {
         _ operation: OperationSnapshot, on drivers: [NodeID], _ cluster: some ClusterState
     ) -> [OperationAction] {
         watch = NewReplicaWatch()
-        guard cluster.level >= .bulkTransfers, step != .createReplica, !drivers.isEmpty,
+        guard cluster.formatVersion >= .bulkTransfers, step != .createReplica, !drivers.isEmpty,
             operation.isHoldDue
         else { return [.measure(.idle)] }
         let record = operation.record
@@ -308,7 +310,7 @@ struct ReplicaReplacement: OperationMachine {
     ) -> [OperationAction] {
         let record = operation.record
         let changes = ReplacementChanges(record)
-        guard cluster.level >= .bulkTransfers, step.mayBeCopying,
+        guard cluster.formatVersion >= .bulkTransfers, step.mayBeCopying,
             let node = cluster.nodes[record.new.node], node.health == .down, !node.wasWiped
         else { return changes.retarget(reason, in: cluster, now: now) }
         // The search for an alternative looks at every node, so it is not repeated with each tick.
@@ -357,7 +359,7 @@ struct ReplicaReplacement: OperationMachine {
         -> DatabaseError?
     {
         let record = operation.record
-        guard step == .swapVoters, cluster.groups[record.group]?.record.isLed == false else {
+        guard step == .swapVoters, cluster.groups[record.group]?.record.isRaftGroup == false else {
             return nil
         }
         return DatabaseError(

@@ -51,12 +51,12 @@ extension Controller {
             case .allocate(let counters): ids = counters
             case .planGroup(let group): groups.plan(group)
             case .forgetReport(let replica): groups.forget(newcomer: replica)
-            case .rememberLogEnd(let end, let replica): leftovers.hear(end, of: replica)
+            case .rememberLogEnd(let end, let replica): pendingDeletions.hear(end, of: replica)
             case .log(let text, let event, let nodes, let group, let shard):
                 decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,
                     now: now, into: &effects)
-            case .note(let text): operations.note(text, of: id)
+            case .note(let text): operations.record(text, of: id)
             case .measure(let measurement): record(measurement, of: id, now: now)
             case .request(let command, let node, let subject):
                 let sent = outbox.command(node, command, .subject(subject, of: id))
@@ -103,7 +103,7 @@ extension Controller {
         case .reached(let point):
             operations.update(id) { ($0.reached, $0.reachedAt) = (point, now) }
         case .copyInterrupted: operations.copy(id, now: now) { $0.interrupt() }
-        case .copyThrottled: operations.copy(id, now: now) { $0.noteThrottled(now: now) }
+        case .copyThrottled: operations.copy(id, now: now) { $0.recordThrottled(now: now) }
         case .copyAdvanced(let report):
             operations.update(id) { ($0.reached, $0.reachedAt) = (report.bytes, now) }
             operations.copy(id, now: now) { $0.count(report, now: now) }
@@ -113,7 +113,7 @@ extension Controller {
         case .restored(let bytes, let records, let isThrottled):
             let isPaused = operations[id]?.record.isPaused == true
             operations.copy(id, now: now) { progress in
-                if isThrottled { progress.noteThrottled(now: now) }
+                if isThrottled { progress.recordThrottled(now: now) }
                 progress.reach(bytes, records: records, now: now)
                 if isPaused { progress.interrupt() }
             }

@@ -8,8 +8,8 @@ extension Controller {
         _ request: RequestID, _ body: OperationRequest, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard isActing else {
-            return outbox.answer(request, .failure(notActing))
+        guard isActive else {
+            return outbox.respond(request, .failure(notActing))
         }
         do throws(DatabaseError) {
             switch body {
@@ -68,7 +68,8 @@ extension Controller {
             case .configure(let name, let value):
                 try configure(name, value, request, now: now, into: &effects)
             case .api(let change):
-                let transaction = try api.accept(change, level: level, wallClock: wallClock(now))
+                let transaction = try api.accept(
+                    change, formatVersion: formatVersion, wallClock: wallClock(now))
                 store(transaction, then: .api(api.tokens.accepted, request), into: &effects)
             case .colocation(let change):
                 try changeColocation(change, request, now: now, into: &effects)
@@ -90,7 +91,7 @@ extension Controller {
                 try finishUpgrade(without: names, request, now: now, into: &effects)
             }
         } catch {
-            outbox.answer(request, .failure(error))
+            outbox.respond(request, .failure(error))
             decide(
                 "refused \(body.words): \(error.message)", event: .plain(.refused), now: now,
                 into: &effects)
@@ -121,7 +122,7 @@ extension Controller {
                 in: self)
             perform(actions, request: request, now: now, into: &effects)
         } catch {
-            if let request { outbox.answer(request, .failure(error)) }
+            if let request { outbox.respond(request, .failure(error)) }
             return decide(
                 "refused \(plan.kind) of shard \(plan.shard.id): \(error.message)",
                 event: .plain(.refused), shard: plan.shard.id, now: now, into: &effects)

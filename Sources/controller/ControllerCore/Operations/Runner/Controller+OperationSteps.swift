@@ -98,12 +98,12 @@ extension Controller {
             nodes.update(node.id) { $0.record.isSpare = node.isSpare }
             if let record = nodes[node.id]?.record { outbox.publish(.node(record)) }
         }
-        for replica in change.retired { leftovers.keep(replica) }
+        for replica in change.retired { pendingDeletions.keep(replica) }
         // A repair that cancelled the copy may need its node in the next pass.
         if change.record.step == .cancelled, !change.retired.isEmpty {
-            leftovers.retiredLookAt = now
+            pendingDeletions.retiredLookAt = now
         }
-        if let shard = change.former { leftovers.keep(shard) }
+        if let shard = change.former { pendingDeletions.keep(shard) }
         if change.held != .none { nodes.update(change.held) { $0.isHeld = true } }
         if change.released != .none { nodes.update(change.released) { $0.isHeld = false } }
         for table in change.swappedTables { publishSwapped(table) }
@@ -117,7 +117,7 @@ extension Controller {
         }
         keep(change.owners)
         if change.record.isFinished { rules.observe(.operationEnded(change.record), now: now) }
-        for request in requests { outbox.answer(request, .success(id)) }
+        for request in requests { outbox.respond(request, .success(id)) }
         advanceOperation(id, now: now, into: &effects)
         if change.record.isFinished, change.record.parent != .none {
             operations.update(change.record.parent) { $0.sendAgainAt = .origin }

@@ -77,7 +77,7 @@ extension Controller {
             stopped(rule, now: now, where: { $0.kind == .transfer && $0.group == id }) == nil
         else { return }
         // An older controller would carry out a proposed transfer at once.
-        guard level >= .proposedTransfers else {
+        guard formatVersion >= .proposedTransfers else {
             return sayOnce(
                 rule, .group(id),
                 "\(rule.rawValue) suggests moving the leader of group \(id) to \(name(node)): \(reason)",

@@ -16,11 +16,11 @@ extension Controller {
     mutating func advanceOperation(
         _ id: OperationID, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing, let status = operations[id], !status.isStoring else { return }
+        guard isActive, let status = operations[id], !status.isStoring else { return }
         guard !status.record.isFinished else {
             let ended = DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
             for request in status.cancellations + status.pauses.map(\.request) {
-                outbox.answer(request, .failure(ended))
+                outbox.respond(request, .failure(ended))
             }
             return operations.update(id) { ($0.cancellations, $0.pauses) = ([], []) }
         }
@@ -30,7 +30,7 @@ extension Controller {
                 return startCancel(status, now: now, into: &effects)
             }
             for request in status.cancellations {
-                outbox.answer(request, .failure(obstacle))
+                outbox.respond(request, .failure(obstacle))
                 decide(
                     "refused cancel of operation \(id): \(obstacle.message)",
                     event: .plain(.refused), operation: id, now: now, into: &effects)
@@ -91,7 +91,7 @@ extension Controller {
         guard let isPaused = status.pauses.last?.isPaused else { return }
         operations.update(id) { $0.pauses = [] }
         guard isPaused != status.record.isPaused else {
-            for (request, _) in status.pauses { outbox.answer(request, .success(id)) }
+            for (request, _) in status.pauses { outbox.respond(request, .success(id)) }
             return advanceOperation(id, now: now, into: &effects)
         }
         operations.update(id) { $0.requests += status.pauses.map(\.request) }
@@ -118,7 +118,7 @@ extension Controller {
         var record = status.record
         let requests = status.requests + status.cancellations
         guard !record.isCancelled else {
-            for request in requests { outbox.answer(request, .success(id)) }
+            for request in requests { outbox.respond(request, .success(id)) }
             return operations.update(id) { ($0.requests, $0.cancellations) = ([], []) }
         }
         operations.update(id) { ($0.requests, $0.cancellations) = (requests, []) }

@@ -101,7 +101,7 @@ struct ShardMove: OperationMachine {
             }
             return [urgent(.fence(shard.id, shard.epoch, to: work.target), to: work.source)]
         case .activateTarget:
-            if isConfirmed { return changes.publishActivation(at: cluster.level) }
+            if isConfirmed { return changes.publishActivation(at: cluster.formatVersion) }
             guard let partitioning = cluster.partitioning(of: work.table) else { return [] }
             let activate = ShardCommand.activate(
                 changes.shardInTarget, partitioning, from: work.source, floor: floor)
@@ -178,7 +178,7 @@ struct ShardMove: OperationMachine {
         now: Instant
     ) -> [OperationAction] {
         guard let changes = ShardMoveChanges(record, in: cluster) else { return [] }
-        let isReversal = changes.work.isTurned
+        let isReversal = changes.work.isReversed
         switch step {
         case .fenceSource where isReversal && error.code == .fenced:
             return begin(.confirmOriginalFinish)
@@ -230,7 +230,7 @@ struct ShardMove: OperationMachine {
         case _ where work.isHandover && firstStep == .declineTarget:
             return rollback.cancelAbandonedHandover()
         case .fenceSource, .activateTarget, .checkDisks, .takeOver, .confirmOriginalFinish:
-            return operation.mayHaveSent || work.isTurned
+            return operation.mayHaveSent || work.isReversed
                 ? rollback.abortOnRequest() : rollback.cancelUnstarted(in: cluster)
         case .copy, .verify, .finishTarget: return rollback.reverse()
         case .declineTarget, .settleFence, .reactivateSource: return []

@@ -40,7 +40,7 @@ struct ShardMoveChanges {
     private func logNewOwner(at epoch: Epoch, _ formatVersion: FormatVersion) -> OperationAction {
         let event = ClusterEvent.shardHandedOver(
             shard: shard.id, from: work.source, to: work.target, epoch: epoch,
-            isRollback: work.isTurned)
+            isRollback: work.isReversed)
         let text = "operation \(record.id): \(event.text(at: formatVersion))"
         return .log(text, event, group: work.target, shard: shard.id)
     }
@@ -85,15 +85,16 @@ struct ShardMoveChanges {
             group: work.source, epoch: owned.epoch, since: max(1, cluster.wallClock(now)),
             bytes: isHandover ? 0 : cluster.size(of: shard.id) ?? work.bytes,
             departure: isHandover ? .handedOver : .copied)
-        let remark = record.isCancelled && !work.isTurned ? "; the cancellation came too late" : ""
+        let remark =
+            record.isCancelled && !work.isReversed ? "; the cancellation came too late" : ""
         let log =
             isHandover
-            ? logNewOwner(at: owned.epoch, cluster.level)
+            ? logNewOwner(at: owned.epoch, cluster.formatVersion)
             : OperationAction.log(
                 "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
                     + "\(owned.epoch), \(record.outcome)" + remark,
                 .plain(.operationProgress), group: work.target, shard: shard.id)
-        if work.isTurned {
+        if work.isReversed {
             let outcome =
                 "rolled back: shard \(shard.id) is in group \(work.target) again, including all "
                 + "writes made during the move" + rollback.remainingSplit(in: cluster)

@@ -13,7 +13,7 @@ protocol ShardLookup {
 /// A move receives this view as an argument, and never keeps it.
 protocol ShardMoveCluster: ShardLookup {
     var settings: ControllerSettings { get }
-    var level: FormatVersion { get }
+    var formatVersion: FormatVersion { get }
     /// How long the source keeps its records after a move.
     var formerCopyRetention: Nanoseconds { get }
     /// Returns milliseconds since 1970, or 0 if the time is unknown.

@@ -38,7 +38,7 @@ struct ShardMoveVerification: Sendable {
             let next = changes.advance(
                 to: .finishing, "\(replicas) replicas of group \(work.target) agree on \(records)")
             // Only an undisturbed verification predicts the next one. A reversal verifies more than it copied.
-            guard waits <= 1, !wasPaused, !work.isTurned else { return [next] }
+            guard waits <= 1, !wasPaused, !work.isReversed else { return [next] }
             return [.measure(.verified(bytes: work.bytes, in: now - operation.progressedAt)), next]
         case .differ(let mismatch):
             (isRequested, minimumIndex) = (false, nil)
@@ -61,7 +61,7 @@ struct ShardMoveVerification: Sendable {
         _ changes: ShardMoveChanges, in cluster: some ShardMoveCluster
     ) -> [OperationAction] {
         // After a mismatch, the remaining digests show which replica is wrong.
-        guard cluster.level >= .bulkTransfers, let minimumIndex,
+        guard cluster.formatVersion >= .bulkTransfers, let minimumIndex,
             case .waits = cluster.compare(
                 changes.shard, in: changes.work.target, above: minimumIndex)
         else { return [] }

@@ -19,7 +19,7 @@ struct ShardMerge: OperationMachine {
             return [.end(record, as: .failed, outcome)]
         }
         // The source releases a shard that it handed over before that shard's ID disappears, unless it cannot.
-        if let former = cluster.leftovers.former[record.id]?.record,
+        if let former = cluster.pendingDeletions.former[record.id]?.record,
             former.departure == .handedOver,
             cluster.serving(former.group) != nil,
             now - operation.progressedAt < cluster.settings.stallTimeout
@@ -38,7 +38,7 @@ struct ShardMerge: OperationMachine {
         let event = ClusterEvent.shardsMerged(
             shard: left.id, upper: right.id, key: cluster.keyText(key, of: work.table))
         let outcome =
-            "\(event.text(at: cluster.level)); "
+            "\(event.text(at: cluster.formatVersion)); "
             + cluster.tables.adviceToUndoMerge(at: key, of: work.table)
         return [.finish(change, as: .done, outcome: outcome, event: event)]
     }

@@ -17,7 +17,7 @@ enum ShardOperation {
 
 /// What the phases before and after a move can read of the cluster.
 protocol ShardOperationCluster: ClusterState, ShardLookup {
-    var leftovers: PendingDeletions { get }
+    var pendingDeletions: PendingDeletions { get }
     /// Returns what the operation has to wait for before it begins, such as a leader or a concurrency limit.
     func obstacle(to record: OperationRecord, _ work: ShardWork) -> String?
     /// Returns why a planned handover cannot begin now. It is nil for any other work.
@@ -37,10 +37,10 @@ extension Controller: ShardOperationCluster {
         -> String?
     {
         let isOptional = record.rule == .rebalance || record.rule == .coldShards
-        if isOptional, !record.isCancelled, let safeguard = rules.repair.brake {
+        if isOptional, !record.isCancelled, let safeguard = rules.repair.pauseReason {
             return "optional copies wait while \(safeguard)"
         }
-        return lackOfRoom(toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
+        return lackOfSpace(toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
             .map { "there is no room for a copy: \($0)" }
     }
 }

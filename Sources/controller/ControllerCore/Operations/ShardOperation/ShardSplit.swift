@@ -22,10 +22,10 @@ struct ShardSplit: OperationMachine {
         var change = OperationChange(record: record, shards: [lower, upper])
         let event = ClusterEvent.shardSplit(
             shard: shard.id, upper: upper.id, key: cluster.keyText(key, of: work.table))
-        let outcome = event.text(at: cluster.level)
+        let outcome = event.text(at: cluster.formatVersion)
         if record.isCancelled {
             let stopped =
-                cluster.level >= .typedEvents
+                cluster.formatVersion >= .typedEvents
                 ? "stopped by the operator after the split: " : LegacyEvents.cancelledSplit
             return [.finish(change, as: .cancelled, outcome: stopped + outcome, event: event)]
         }

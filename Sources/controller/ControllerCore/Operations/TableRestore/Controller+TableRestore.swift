@@ -6,9 +6,9 @@ import ShardCore
 
 extension Controller {
     /// The oldest recovery point that a running restore or drill reads. The backup must keep what it needs.
-    public var oldestMomentInUse: Sequencer? {
+    public var oldestRecoveryPointInUse: Sequencer? {
         operations.open.compactMap { $0.record.restore }.flatMap { work in
-            work.proofs.isEmpty ? [work.records.moment] : work.proofs.map(\.floor)
+            work.proofs.isEmpty ? [work.records.recoveryPoint] : work.proofs.map(\.floor)
         }.filter { $0 != .zero }.min()
     }
 
@@ -30,7 +30,7 @@ extension Controller {
             // The cluster is as empty as it was.
             ids.table = nextTable
             guard wanted.keepsID else { throw error }
-            let lacksNodes = error.code == .refused && level >= .dataBackup
+            let lacksNodes = error.code == .refused && formatVersion >= .dataBackup
             throw DatabaseError(
                 error.code,
                 "table \(table.name) cannot be restored: \(error.message)"
@@ -60,7 +60,7 @@ extension Controller {
         let table = try RestoreDrill.table(named: name, in: tables, after: operations)
         var record = OperationRecord(kind: .drill, step: .reading, origin: origin, reason: reason)
         record.restore = RestoreRecord(
-            records: ArchivedRecords(cluster: cluster, table: table.id, moment: .zero),
+            records: ArchivedRecords(cluster: cluster, table: table.id, recoveryPoint: .zero),
             source: table.name, table: .none,
             bytes: shards.elements.filter { $0.table == table.id }
                 .reduce(0) { $0 + (shards.size(of: $1.id)?.bytes ?? 0) })
@@ -110,9 +110,9 @@ extension Controller {
         var table = table
         table.state = .restoring
         let servesTransactions =
-            table.colocation != nil || table.name == Table.ofNames && runtime[.splitKeys] == 0
-        table.colocation = level >= .colocation ? set?.colocation : nil
-        if level < .colocation { table.transactionScope = .block }
+            table.colocation != nil || table.name == Table.keyspace && runtime[.splitKeys] == 0
+        table.colocation = formatVersion >= .colocation ? set?.colocation : nil
+        if formatVersion < .colocation { table.transactionScope = .block }
         var candidates = takers(of: GroupKind(table))
         if candidates.isEmpty {
             change.newGroups = try plan(GroupKind(table)).get()

@@ -29,27 +29,27 @@ struct RestorePlacement {
         for set: RestoredColocation, tableBytes: UInt64, among candidates: [GroupID]
     ) -> GroupID? {
         let incoming = incomingRestoreBytes()
-        func hasRoom(_ id: GroupID, for bytes: UInt64) -> Bool {
-            capacity(id)?.hasRoom(for: bytes + incoming[id, default: 0])
+        func hasSpace(_ id: GroupID, for bytes: UInt64) -> Bool {
+            capacity(id)?.hasSpace(for: bytes + incoming[id, default: 0])
                 ?? (bytes <= splitBytes)
         }
         func freeSpace(_ id: GroupID) -> UInt64 {
-            let reported = capacity(id)?.room ?? 0
+            let reported = capacity(id)?.freeSpace ?? 0
             return reported - min(reported, incoming[id, default: 0])
         }
         let preferred = candidates.first { $0 == set.preferredGroup }
         guard set.needsOneGroup else {
             // A small table still joins a partner, which costs the spread ones nothing.
             guard let preferred, tableBytes <= splitBytes,
-                hasRoom(preferred, for: tableBytes)
+                hasSpace(preferred, for: tableBytes)
             else { return nil }
             return preferred
         }
         // The partners that came first count as reported or incoming bytes of their group already.
         let earlier = restoredBytes(of: set.presentPartners)
         let outstanding = max(tableBytes, set.bytes - min(set.bytes, earlier))
-        if let preferred, hasRoom(preferred, for: outstanding) { return preferred }
-        let fitting = candidates.filter { hasRoom($0, for: set.bytes) }
+        if let preferred, hasSpace(preferred, for: outstanding) { return preferred }
+        let fitting = candidates.filter { hasSpace($0, for: set.bytes) }
         let most = fitting.map { freeSpace($0) }.max()
         return emptiest(of: fitting.filter { freeSpace($0) == most })
     }

@@ -22,16 +22,18 @@ struct RestorePlan {
                 quorum: table.quorum.map { QuorumTableOptions(writes: $0.writes, reads: $0.reads) }),
             splitBytesMax: cluster.settings.splitBytesMax,
             recordBytesMax: cluster.settings.recordBytesMax,
-            at: cluster.level)
+            at: cluster.formatVersion)
         {
             throw objection
         }
-        guard cluster.level >= .backupDestinations || wanted.location.isEmpty && !wanted.skipsGaps
+        guard
+            cluster.formatVersion >= .backupDestinations
+                || wanted.location.isEmpty && !wanted.skipsGaps
         else {
             throw DatabaseError(
                 .refused,
                 "restoring table \(wanted.name) from a separate source or across gaps needs format "
-                    + "version 6, but the cluster is at \(cluster.level.rawValue): see kvctl upgrade status"
+                    + "version 6, but the cluster is at \(cluster.formatVersion.rawValue): see kvctl upgrade status"
             )
         }
         if table.database == .zero, DatabaseID(tableName: wanted.name)?.hasTables == false {
@@ -42,7 +44,7 @@ struct RestorePlan {
         }
         replaced = try Self.table(replacedBy: wanted, cluster.tables, cluster.operations)
         ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
-        guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
+        guard wanted.recoveryPoints.isEmpty || wanted.recoveryPoints.count == ranges.count else {
             throw DatabaseError(
                 .invalidRequest, "cannot restore the table: not every shard has a recovery point")
         }
@@ -55,7 +57,7 @@ struct RestorePlan {
             ids.table = max(ids.table, table.id.rawValue + 1)
         } else {
             // Older nodes restore the claims in `_keys`, which refer to the lost cluster's IDs.
-            guard !wanted.keepsID || cluster.level >= .backupDestinations else {
+            guard !wanted.keepsID || cluster.formatVersion >= .backupDestinations else {
                 throw DatabaseError(
                     .refused,
                     "ID \(table.id) of table \(table.name) was already used in this cluster; assigning "
@@ -66,7 +68,7 @@ struct RestorePlan {
         var work = RestoreRecord(
             records: wanted.records, source: wanted.source.name, table: table.id,
             bytes: wanted.tableBytes)
-        work.proofs = wanted.moments.map { ShardRestorePoint(floor: $0) }
+        work.proofs = wanted.recoveryPoints.map { ShardRestorePoint(floor: $0) }
         work.location = wanted.location
         work.needsSecrets = wanted.secrets != .empty
         work.skipsGaps = wanted.skipsGaps

@@ -65,7 +65,8 @@ struct ShardRestore {
         case (.verifying, _) where isPaused: break
         case (.verifying, false):
             actions += progress.requestDigests(
-                of: shard, checksCollections: cluster.level >= .shardInspection, in: cluster,
+                of: shard, checksCollections: cluster.formatVersion >= .shardInspection,
+                in: cluster,
                 now: now)
         case (.verifying, true): return compareDigests(&progress, in: cluster)
         case (.finishing, false):
@@ -154,7 +155,7 @@ struct ShardRestore {
     private mutating func assignSource(to node: NodeID, in cluster: some TableRestoreCluster)
         -> DatabaseError?
     {
-        guard cluster.level >= .backupDestinations else { return nil }
+        guard cluster.formatVersion >= .backupDestinations else { return nil }
         actions.append(.assignRestoreSource(shard.id, to: node, work))
         return cluster.restoreSources.obstacle(toReading: shard.id, work, of: id)
     }
@@ -167,7 +168,7 @@ struct ShardRestore {
     /// The records to read, at the shard's own recovery point if it has one.
     private var records: ArchivedRecords {
         var records = work.records
-        if let proof = part.proof { records.moment = proof.floor }
+        if let proof = part.proof { records.recoveryPoint = proof.floor }
         return records
     }
 

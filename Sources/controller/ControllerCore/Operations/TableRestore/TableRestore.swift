@@ -122,12 +122,12 @@ struct TableRestore: OperationMachine {
         }
         guard !tables.isActive(table.id) else {
             let event = ClusterEvent.tableRestored(table: table.name)
-            let text = event.text(at: cluster.level)
+            let text = event.text(at: cluster.formatVersion)
             record.outcome = "\(text): \(record.outcome)"
             // Logged now, because the table stays even if the operation is cancelled. In older formats, the
             // operation's last entry stands for the event.
             let entry: [OperationAction] =
-                cluster.level >= .typedEvents
+                cluster.formatVersion >= .typedEvents
                 ? [.log("operation \(record.id): \(text)", event)] : []
             return entry + [.proceed(record, to: .writing)]
         }

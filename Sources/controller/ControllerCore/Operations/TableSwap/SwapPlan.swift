@@ -12,11 +12,11 @@ public struct SwapPlan: Sendable {
     public let recordCounts: [UInt64?]
 
     public init(_ name: String, with other: String, in cluster: Controller) throws(DatabaseError) {
-        guard cluster.level >= .tableSwaps else {
+        guard cluster.formatVersion >= .tableSwaps else {
             throw DatabaseError(
                 .refused,
                 "swapping tables requires cluster format version 6, but the cluster is at "
-                    + "\(cluster.level.rawValue): see kvctl upgrade status")
+                    + "\(cluster.formatVersion.rawValue): see kvctl upgrade status")
         }
         guard name != other else {
             throw DatabaseError(.invalidRequest, "cannot swap table \(name) with itself")
@@ -74,7 +74,7 @@ public struct SwapPlan: Sendable {
     {
         let group = try cluster.find(group: shard.group)
         guard let placement = cluster.owners[shard.id]?.placement,
-            let terms = cluster.tables[shard.table]?.quorum
+            let policy = cluster.tables[shard.table]?.quorum
         else {
             guard cluster.serving(shard.group) == nil else { return }
             throw DatabaseError(
@@ -85,8 +85,8 @@ public struct SwapPlan: Sendable {
             throw DatabaseError(
                 .unavailable, "the replicas of group \(shard.group) are changing; retry")
         }
-        let live = group.stored.places.filter { cluster.nodes[$0.node]?.isLive == true }
-        guard placement.fencesEarlierEpochs(stored: live.map(\.replica), terms) else {
+        let live = group.stored.members.filter { cluster.nodes[$0.node]?.isLive == true }
+        guard placement.fencesEarlierEpochs(stored: live.map(\.replica), policy) else {
             throw DatabaseError(
                 .unavailable,
                 "too many replicas of group \(shard.group) are unreachable: they could keep serving "

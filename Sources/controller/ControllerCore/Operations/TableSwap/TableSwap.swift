@@ -123,14 +123,14 @@ struct TableSwap: OperationMachine {
             where tables.isActive(table) && cluster.groups[group] != nil:
                 return "group \(group) has not confirmed the new epoch"
             case .name(let table)
-            where tables.isActive(table) && tables.id(named: Table.ofNames) != nil:
-                return "the tables are swapped, but \(Table.ofNames) has not recorded it yet"
+            where tables.isActive(table) && tables.id(named: Table.keyspace) != nil:
+                return "the tables are swapped, but \(Table.keyspace) has not recorded it yet"
             default: continue
             }
         }
-        guard let terms = swap.first.quorum else { return nil }
+        guard let policy = swap.first.quorum else { return nil }
         return quorumShards.compactMap { cluster.owners[$0] }
-            .first { !$0.placement.fencesEarlierEpochs(stored: $0.settled, terms) }
+            .first { !$0.placement.fencesEarlierEpochs(stored: $0.settled, policy) }
             .map { "too few replicas of group \($0.group) have confirmed the new epoch" }
     }
 
@@ -169,7 +169,7 @@ struct TableSwap: OperationMachine {
                 actions.append(.request(raise, to: leader, about: subject))
             case .name(let id) where tables.isActive(id):
                 // While `_keys` is being created, it may still claim the names from before the swap.
-                guard let table = tables[id], let keys = tables.id(named: Table.ofNames),
+                guard let table = tables[id], let keys = tables.id(named: Table.keyspace),
                     tables.isActive(keys)
                 else { continue }
                 actions += cluster.nameClaims(for: [table]).map(\.request)

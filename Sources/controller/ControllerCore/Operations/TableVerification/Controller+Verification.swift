@@ -13,11 +13,13 @@ extension Controller: VerifiedCluster {
             let group = groups[shard.group]
         else { return nil }
         let placements = group.record.placements
-        let live = placements.enumerated().compactMap { index, place -> VerifiedShard.Replica? in
-            guard let node = nodes[place.node], node.isLive, group.reports[index]?.state == .active
+        let live = placements.enumerated().compactMap {
+            index, placement -> VerifiedShard.Replica? in
+            guard let node = nodes[placement.node], node.isLive,
+                group.reports[index]?.state == .active
             else { return nil }
             return VerifiedShard.Replica(
-                id: place.replica, node: place.node, nodeName: node.record.name,
+                id: placement.replica, node: placement.node, nodeName: node.record.name,
                 incarnation: node.incarnation)
         }
         return VerifiedShard(
@@ -43,7 +45,8 @@ extension Controller: VerifiedCluster {
             $0.restoreProgress?.underWay[shard.id] != nil && !$0.record.isPaused
         }
         return drill?.record.id
-            ?? leftovers.former.elements.first { $0.provesOwner == shard.id }?.record.operation
+            ?? pendingDeletions.former.elements.first { $0.provesOwner == shard.id }?.record
+            .operation
     }
 }
 

@@ -43,7 +43,7 @@ extension BalanceInput: GoalSource {
 
     func takesRelief(_ id: GroupID) -> Bool {
         guard let group = cluster.groups[id], group.record.state == .active else { return false }
-        return !cluster.operations.isBusy(id) && cluster.roomForShards(in: group) != nil
+        return !cluster.operations.isBusy(id) && cluster.spaceForShards(in: group) != nil
             && group.record.placements.allSatisfy {
                 cluster.nodes[$0.node]?.isFit(disk: $0.disk) == true
             }

@@ -52,7 +52,7 @@ struct BalanceInput {
         // Time counts towards `rebalance.sustain` only once this controller has been active for `rebalance.quiet`.
         let first = runtime.time(.rebalanceQuiet) + runtime.time(.rebalanceSustain)
         policy.rebalanceSustain =
-            cluster.now - cluster.actingSince < first ? first : runtime.time(.rebalanceSustain)
+            cluster.now - cluster.activeSince < first ? first : runtime.time(.rebalanceSustain)
         policy.shardSlots = max(0, Int(runtime[.movesMax]) - cluster.operations.onShards.count)
         // Half of the slots stay free for repair.
         let copying = open.count { !$0.isProposed && $0.record.kind.bringsReplica }
@@ -88,13 +88,13 @@ struct BalanceInput {
             var node = LoadSnapshot.Node(
                 id: id, weight: Int(status.weight), zone: domains.id(of: .zone, at: id),
                 host: domains.id(of: .host, at: id))
-            let room = status.disks.compactMap(cluster.roomForCopy).max()
+            let room = status.disks.compactMap(cluster.spaceForCopy).max()
             // A node with the weight 0 or a full disk gets no replicas, but goes on leading and may need relief.
             if status.weight == 0, status.replicas > 0 {
                 node.weight = Int(NodeStatus.defaultWeight)
             }
             let leadsBesideFullDisk =
-                status.isIll && status.leaders > 0 && cluster.obstacle(on: status) == nil
+                status.isDegraded && status.leaders > 0 && cluster.obstacle(on: status) == nil
                 && !status.probation.isActive && !status.isClockAhead
             node.mayLead =
                 (status.mayLead || leadsBesideFullDisk) && !status.isHeld && node.weight > 0
@@ -102,7 +102,7 @@ struct BalanceInput {
             node.mayReceive =
                 node.mayLead && status.isEligible && scope == .everything
                 && (room != nil || status.disks.isEmpty) && !awaited.contains(id)
-            node.room = room ?? .max
+            node.freeSpace = room ?? .max
             node.cpu = status.vitals.map { Int($0.utilization) }
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
             let isCounted = status.isLive && status.hasReported && !status.isHeld && !status.isSlow
@@ -129,7 +129,8 @@ struct BalanceInput {
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
         let quiet = quiet
         var kinds: [GroupKind] = []
-        let allowsHandovers = cluster.settings.allowsHandovers && cluster.level >= .handovers
+        let allowsHandovers =
+            cluster.settings.allowsHandovers && cluster.formatVersion >= .handovers
         // For look-up only.
         var diskSets: [[Placement]: Int] = [:]
         return cluster.groups.elements.map { status in
@@ -141,7 +142,7 @@ struct BalanceInput {
                 leader: cluster.serving(id),
                 bytes: Int(clamping: cluster.bytesToCopy(of: id)), load: load(of: status))
             let isHealthy = cluster.obstacle(in: status) == nil
-            group.isLeaderless = !status.record.isLed
+            group.isLeaderless = !status.record.isRaftGroup
             group.isBusy = busy.contains(id)
             group.isComplete = status.lacking == 0
             group.shardCount = cluster.shards.count(in: id)
@@ -157,8 +158,9 @@ struct BalanceInput {
             group.mayMoveReplica =
                 isHealthy && !fixedReplicas.contains(id)
                 && cluster.unrest(in: status, within: quiet) == nil
-            group.room = isHealthy && status.lacking == 0 ? cluster.roomForShards(in: status) : nil
-            if allowsHandovers, isHealthy, status.record.isLed, status.lacking == 0 {
+            group.freeSpace =
+                isHealthy && status.lacking == 0 ? cluster.spaceForShards(in: status) : nil
+            if allowsHandovers, isHealthy, status.record.isRaftGroup, status.lacking == 0 {
                 let disks = status.record.placements.sorted { $0.node < $1.node }.map {
                     Placement(replica: .none, node: $0.node, disk: $0.disk)
                 }
@@ -172,7 +174,7 @@ struct BalanceInput {
     private func load(of group: GroupStatus) -> Load? {
         let report = cluster.loads.groups[group.record.id]
         var load = report.map { Load($0.cost, requests: $0.operations) } ?? .zero
-        guard !group.record.isLed else {
+        guard !group.record.isRaftGroup else {
             return cluster.rate(of: group.record.id, now: cluster.now) == nil ? nil : load
         }
         // The members take turns at coordinating.
@@ -185,7 +187,7 @@ struct BalanceInput {
 
 extension BalanceInput: ShardSource {
     func shards(in group: GroupID) -> [LoadedShard] {
-        guard let record = cluster.groups[group]?.record, record.isLed else { return [] }
+        guard let record = cluster.groups[group]?.record, record.isRaftGroup else { return [] }
         let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.balancingKeyspace)
         let own = loads.shards(knownOn: record.placements.map(\.node)).compactMap { all[$0] }.filter
         { $0.group == group }
@@ -229,9 +231,10 @@ extension BalanceInput: ShardSource {
 
     /// Nodes of format versions 2 to 5 serve transactions without reporting them.
     private func outdatedLeader(of group: GroupID) -> Obstacle? {
-        guard let leader = cluster.serving(group), let levels = cluster.nodes[leader]?.levels,
+        guard let leader = cluster.serving(group),
+            let formatVersions = cluster.nodes[leader]?.formatVersions,
             (FormatVersion.loggedUpdates.rawValue..<FormatVersion.loadReports.rawValue).contains(
-                levels.highest)
+                formatVersions.highest)
         else { return nil }
         return .refused(
             "\(cluster.name(leader)) must be upgraded to report which tables serve transactions")

@@ -60,7 +60,7 @@ struct BalanceRule: Rule {
         schedule.observe(event, now: now)
         if balancer.isActive { hasStepEnded = true }
         if case .operationEnded(let record) = event, record.step == .done, let work = record.work {
-            balancer.noteChangedShards(in: work.source, now: now)
+            balancer.recordChangedShards(in: work.source, now: now)
         }
         // The balancer had budgeted a handover, which copies nothing.
         if case .operationEnded(let record) = event,
@@ -102,7 +102,7 @@ struct BalanceRule: Rule {
     private mutating func observeSpace(_ cluster: any ClusterView) {
         guard schedule.isSpaceReportDue(now: cluster.now) else { return }
         balancer.observe(SpaceInput(cluster).report, now: cluster.now)
-        schedule.noteSpaceReport(hasWork: balancer.space.hasWork, now: cluster.now)
+        schedule.recordSpaceReport(hasWork: balancer.space.hasWork, now: cluster.now)
     }
 
     private mutating func advanceRound(_ snapshot: LoadSnapshot, _ input: BalanceInput)
@@ -127,7 +127,7 @@ struct BalanceRule: Rule {
         let isUnfinished = !turn.impasses.isEmpty || goal == .leaderCount && turn.step != nil
         if goal == .groupRate {
             for impasse in turn.impasses {
-                balancer.noteHotGroup(impasse)
+                balancer.recordHotGroup(impasse)
                 add(.refusal(.group(impasse.group)), "\(impasse.problem); \(impasse.obstacle)")
             }
         } else if schedule.finishTurn(goal, isBlocked: isUnfinished, in: input.cluster),
@@ -275,7 +275,7 @@ struct BalanceRule: Rule {
             return "group \(record.group) serves \(Controller.counted(rate)) requests/s now"
         }
         // From an earlier controller, or from before `split.rate` was reset.
-        guard cluster.now - cluster.actingSince >= Self.warmUp else { return nil }
+        guard cluster.now - cluster.activeSince >= Self.warmUp else { return nil }
         return objection(toRelieving: cluster.serving(record.group), in: cluster) {
             !balancer.mayCopy(for: $0.id)
         }

@@ -29,11 +29,11 @@ extension ClusterView {
             guard let old = groups[id]?.record.placements.first(where: { $0.node == from }) else {
                 throw DatabaseError(.refused, "\(name(from)) holds no replica of group \(id)")
             }
-            var places = known ?? places(now: now)
+            var placer = known ?? places(now: now)
             let disks = step.goal == .space ? step.disks : space.disks(on: to, for: id, from: from)
-            if !disks.isEmpty { places.restrict(to, toDisks: disks) }
+            if !disks.isEmpty { placer.restrict(to, toDisks: disks) }
             return .replica(
-                try replacement(of: old, in: id, .share, with: to, among: places).get(),
+                try replacement(of: old, in: id, .share, with: to, among: placer).get(),
                 reason: reason)
         case .moveShard(let id, _): planned = try plan(moveOf: id, to: target ?? .any, now: now)
         case .split(let id, let key), .splitAndMove(let id, let key, _, _):

@@ -5,26 +5,26 @@ import ShardCore
 
 extension ClusterView {
     /// The bytes of shards that the group can take; nil if it may take none.
-    func roomForShards(in group: GroupStatus) -> Int? {
+    func spaceForShards(in group: GroupStatus) -> Int? {
         let id = group.record.id
-        guard group.record.isLed, shards.count(in: id) < Limits.groupShardsMax
+        guard group.record.isRaftGroup, shards.count(in: id) < Limits.groupShardsMax
         else { return nil }
         var least = Int.max
         if let capacity = capacity(of: id) {
             guard !capacity.isLarge else { return nil }
-            least = Int(clamping: capacity.room)
+            least = Int(clamping: capacity.freeSpace)
         }
-        for place in group.record.placements {
-            guard let disk = nodes[place.node]?.disks.dropFirst(Int(place.disk)).first
+        for placement in group.record.placements {
+            guard let disk = nodes[placement.node]?.disks.dropFirst(Int(placement.disk)).first
             else { continue }
-            guard let room = roomForCopy(on: disk) else { return nil }
+            guard let room = spaceForCopy(on: disk) else { return nil }
             least = min(least, room)
         }
         return least
     }
 
     /// The largest copy that fits; nil if none does. A step's plan also accounts for the copies under way.
-    func roomForCopy(on disk: DiskReport) -> Int? {
+    func spaceForCopy(on disk: DiskReport) -> Int? {
         let reserve = disk.totalBytes / 100 * runtime[.disksReserved]
         guard disk.state == .healthy,
             disk.freeBytes >= max(reserve, ReplicaPlacer.bytesNeeded(for: 0))

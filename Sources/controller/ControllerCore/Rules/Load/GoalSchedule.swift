@@ -26,7 +26,7 @@ struct GoalSchedule: Sendable {
 
     func isSpaceReportDue(now: Instant) -> Bool { now >= dueAt[.space] ?? .origin }
 
-    mutating func noteSpaceReport(hasWork: Bool, now: Instant) {
+    mutating func recordSpaceReport(hasWork: Bool, now: Instant) {
         (dueAt[.space], isSpaceSearchDue) = (now + Self.spaceInterval, hasWork)
         if !hasWork { blockedSince[.space] = nil }
     }
@@ -48,17 +48,17 @@ struct GoalSchedule: Sendable {
             return isSpaceSearchDue && cluster.mode(of: .rebalance) != .off
         case .cost: return true
         case .groupRate:
-            return cluster.mode(of: .hotShard) != .off && cluster.hasRoomToAct(.hotShard)
+            return cluster.mode(of: .hotShard) != .off && cluster.hasFreeSlot(.hotShard)
         case .replicaCount, .groupBytes:
             dueAt[goal] = now + Self.copyInterval
             let isFree =
                 cluster.isFreeToRebalance
-                && (goal != .groupBytes || cluster.hasRoomToAct(.rebalance))
+                && (goal != .groupBytes || cluster.hasFreeSlot(.rebalance))
             if !isFree { blockedSince[goal] = nil }
             return isFree
         case .leaderCount:
             dueAt[goal] = now + cluster.settings.rebalanceInterval
-            return now - max(cluster.actingSince, arrangedAt) >= cluster.settings.rebalanceAfter
+            return now - max(cluster.activeSince, arrangedAt) >= cluster.settings.rebalanceAfter
                 && !cluster.operations.open.contains {
                     $0.record.kind == .transfer && !$0.isProposed
                 }

@@ -7,7 +7,7 @@ import ShardCore
 struct GoalTurn {
     private let input: BalanceInput
     private var cluster: any ClusterView { input.cluster }
-    private lazy var places = cluster.places(now: cluster.now)
+    private lazy var placer = cluster.places(now: cluster.now)
 
     private(set) var step: (wanted: GoalStep, planned: RebalanceStep)?
     private(set) var impasses: [Impasse] = []
@@ -25,7 +25,7 @@ struct GoalTurn {
     private mutating func respond(to wanted: GoalStep) -> StepResponse {
         let movesReplicas = wanted.goal == .replicaCount || wanted.goal == .space
         do throws(DatabaseError) {
-            let planned = try cluster.plan(wanted, among: movesReplicas ? places : nil)
+            let planned = try cluster.plan(wanted, among: movesReplicas ? placer : nil)
             if movesReplicas, case .replica(let plan, _) = planned,
                 wanted.isUrgent ? sharesMoreDomains(plan) : endangersAnotherDomain(plan)
             {
@@ -47,8 +47,8 @@ struct GoalTurn {
     private mutating func sharesMoreDomains(_ plan: Replacement) -> Bool {
         let others = (cluster.groups[plan.group]?.record.placements ?? []).map(\.node)
             .filter { $0 != plan.old.node }
-        return places.neighbours(of: plan.node, among: others)
-            > places.neighbours(of: plan.old.node, among: others)
+        return placer.neighbours(of: plan.node, among: others)
+            > placer.neighbours(of: plan.old.node, among: others)
     }
 
     /// While a zone is drained, each group has its majority in another. Moving some majorities would make two zones

@@ -18,7 +18,7 @@ struct SpaceInput {
     init(_ cluster: any ClusterView) {
         self.cluster = cluster
         receiving = Set(cluster.rules.repair.awaitedDisks.map(\.diskID))
-        for status in cluster.operations.open { note(status) }
+        for status in cluster.operations.open { observe(status) }
     }
 
     var report: SpaceReport {
@@ -29,7 +29,7 @@ struct SpaceInput {
         return report
     }
 
-    private mutating func note(_ status: OperationStatus) {
+    private mutating func observe(_ status: OperationStatus) {
         let record = status.record
         let copy: (bytes: UInt64, from: [Placement], to: [Placement])
         if record.kind.bringsReplica {
@@ -51,13 +51,13 @@ struct SpaceInput {
         if isRunning || status.isProposed && record.rule == .rebalance {
             let group =
                 record.kind.bringsReplica ? record.group : record.work?.source ?? record.group
-            for place in copy.from { leaving[place.diskID, default: []].append(group) }
+            for placement in copy.from { leaving[placement.diskID, default: []].append(group) }
         }
         guard !status.isProposed else { return }
         let left = min(Self.bytesMax, copy.bytes - min(copy.bytes, status.copied.bytes))
-        for place in copy.to {
-            awaited[place.diskID, default: 0] += Int(left)
-            if isRunning { receiving.insert(place.diskID) }
+        for placement in copy.to {
+            awaited[placement.diskID, default: 0] += Int(left)
+            if isRunning { receiving.insert(placement.diskID) }
         }
     }
 

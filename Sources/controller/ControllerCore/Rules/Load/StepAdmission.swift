@@ -5,7 +5,7 @@ import ShardCore
 
 struct StepAdmission {
     /// The placement candidates, counting the copies admitted so far. Nil before the first.
-    private var places: ReplicaPlacer?
+    private var placer: ReplicaPlacer?
 
     /// Reserves room for the step's copy. Only relief for a busy node may copy while an outage stops repair.
     mutating func admit(_ step: RebalanceStep, isRelief: Bool, in cluster: any ClusterView)
@@ -21,16 +21,16 @@ struct StepAdmission {
         case .replica(let plan, _): copy = (plan.bytes, [plan.new])
         case .shard, .leader: return
         }
-        if !isRelief, let brake = cluster.rules.repair.brake {
-            throw DatabaseError(.refused, brake)
+        if !isRelief, let pauseReason = cluster.rules.repair.pauseReason {
+            throw DatabaseError(.refused, pauseReason)
         }
-        var next = places ?? cluster.places(now: cluster.now)
+        var next = placer ?? cluster.places(now: cluster.now)
         for target in copy.targets {
-            if let lack = next.lackOfRoom(at: target, for: copy.bytes, .beyondReserve) {
+            if let lack = next.lackOfSpace(at: target, for: copy.bytes, .beyondReserve) {
                 throw DatabaseError(.refused, "\(cluster.name(target.node)) has \(lack)")
             }
             next.expect(copy.bytes, at: target)
         }
-        places = next
+        placer = next
     }
 }

@@ -43,13 +43,13 @@ struct StepHolds {
                 && cluster.successors(in: group).contains { $0.node == to }
             return isReady ? nil : .blocked("\(cluster.name(to)) cannot take over group \(id) yet")
         // Below that level, moves go through the log, which needs space on the disk that they relieve.
-        case (.space, _) where cluster.level < .bulkTransfers: return .skip
+        case (.space, _) where cluster.formatVersion < .bulkTransfers: return .skip
         case (.space, .splitAndMove) where cluster.mode(of: .largeShard) == .off: return .skip
         case (.space, _) where !step.isUrgent:
-            return (cluster.obstacle(in: group) ?? cluster.rules.repair.brake).map(
+            return (cluster.obstacle(in: group) ?? cluster.rules.repair.pauseReason).map(
                 StepResponse.blocked)
         case (.groupBytes, _):
-            return step.isUrgent ? nil : cluster.rules.repair.brake.map(StepResponse.blocked)
+            return step.isUrgent ? nil : cluster.rules.repair.pauseReason.map(StepResponse.blocked)
         default: return nil
         }
     }
@@ -60,7 +60,7 @@ struct StepHolds {
         guard !cluster.isProposed(.rebalance, where: { $0.group == step.group }) else {
             return false
         }
-        guard case .moveReplica = step.action else { return cluster.hasRoomToAct(.rebalance) }
+        guard case .moveReplica = step.action else { return cluster.hasFreeSlot(.rebalance) }
         let running = cluster.operations.open.filter {
             $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
         }
@@ -77,6 +77,6 @@ struct StepHolds {
         if let found = cluster.obstacle(in: group) ?? unrest { return found }
         // An empty node may have a failed disk beside good ones.
         if to.replicas > 0, let found = cluster.obstacle(on: to) { return found }
-        return cluster.unrest(on: to, within: input.quiet) ?? cluster.rules.repair.brake
+        return cluster.unrest(on: to, within: input.quiet) ?? cluster.rules.repair.pauseReason
     }
 }

@@ -17,7 +17,7 @@ struct PendingSecurityWork: Sendable {
         case tidy
     }
 
-    typealias Answer = (request: RequestID, result: Result<CertificateGrant?, DatabaseError>)
+    typealias Outcome = (request: RequestID, result: Result<CertificateGrant?, DatabaseError>)
 
     /// A request for a certificate under a name that belongs to another key.
     struct Rival: Sendable {
@@ -28,7 +28,7 @@ struct PendingSecurityWork: Sendable {
 
     var waiting: [(request: RequestID?, work: Work, since: Instant)] = []
     /// The states being stored, in order, each with the responses to send once it is durable.
-    var storing: [(next: Security, answers: [Answer])] = []
+    var storing: [(next: Security, answers: [Outcome])] = []
     var members: [SecurityMember] = []
     var rivals: [Rival] = []
     /// Since when all daemons have been ready for the next step.
@@ -59,11 +59,11 @@ extension Controller {
 
     // MARK: What operators see
 
-    public var securityMembers: [SecurityMember] { desk.members }
+    public var securityMembers: [SecurityMember] { securityWork.members }
 
     /// The state that daemons use. In a new cluster it is stored only some seconds later.
     public var securityInForce: SecurityState {
-        security.state.number == 0 ? desk.founded ?? security.state : security.state
+        security.state.number == 0 ? securityWork.founded ?? security.state : security.state
     }
 
     /// A CA rotation is overdue after this time, since daemons renew within minutes.
@@ -71,12 +71,14 @@ extension Controller {
 
     /// Whether a CA rotation is overdue.
     public func isExchangeLate(now: Instant) -> Bool {
-        desk.exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
+        securityWork.exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
     }
 
     /// The identities that were requested with a different key, and where the requests came from.
     public func rivals(now: Instant) -> [(identity: Identity, address: String)] {
-        desk.rivals.filter { now < $0.at + Self.rivalMemory }.map { ($0.identity, $0.address) }
+        securityWork.rivals.filter { now < $0.at + Self.rivalMemory }.map {
+            ($0.identity, $0.address)
+        }
     }
 
     // MARK: Requests
@@ -85,40 +87,44 @@ extension Controller {
         _ request: RequestID, _ work: PendingSecurityWork.Work, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        guard isActing else { return effects.append(.securityAnswer(request, .failure(notActing))) }
-        guard desk.waiting.count < settings.requestsWaitingMax else {
+        guard isActive else {
+            return effects.append(.securityResponse(request, .failure(notActing)))
+        }
+        guard securityWork.waiting.count < settings.requestsWaitingMax else {
             return effects.append(
-                .securityAnswer(
+                .securityResponse(
                     request,
                     .failure(
                         DatabaseError(.overloaded, "too many security requests are pending; retry"))
                 ))
         }
-        desk.waiting.append((request, work, now))
-        pumpSecurity(now: now, into: &effects)
+        securityWork.waiting.append((request, work, now))
+        advanceSecurity(now: now, into: &effects)
     }
 
     /// Queues work for which no request waits.
     mutating func enqueue(
         _ work: PendingSecurityWork.Work, now: Instant, into effects: inout ControllerEffects
     ) {
-        desk.waiting.append((nil, work, now))
-        pumpSecurity(now: now, into: &effects)
+        securityWork.waiting.append((nil, work, now))
+        advanceSecurity(now: now, into: &effects)
     }
 
-    mutating func pumpSecurity(now: Instant, into effects: inout ControllerEffects) {
-        guard isActing, desk.storing.isEmpty, !desk.waiting.isEmpty else { return }
-        let all = desk.waiting
-        desk.waiting = all.filter { waitsForLevel($0.work, since: $0.since, now: now) }
-        let taken = all.filter { !waitsForLevel($0.work, since: $0.since, now: now) }
+    mutating func advanceSecurity(now: Instant, into effects: inout ControllerEffects) {
+        guard isActive, securityWork.storing.isEmpty, !securityWork.waiting.isEmpty else { return }
+        let all = securityWork.waiting
+        securityWork.waiting = all.filter {
+            waitsForFormatVersion($0.work, since: $0.since, now: now)
+        }
+        let taken = all.filter { !waitsForFormatVersion($0.work, since: $0.since, now: now) }
         var next = security
-        var answers: [PendingSecurityWork.Answer] = []
+        var responses: [PendingSecurityWork.Outcome] = []
         for (request, work, _) in taken {
             do throws(DatabaseError) {
                 let grant = try carryOut(work, on: &next, now: now, into: &effects)
-                if let request { answers.append((request, .success(grant))) }
+                if let request { responses.append((request, .success(grant))) }
             } catch {
-                if let request { answers.append((request, .failure(error))) }
+                if let request { responses.append((request, .failure(error))) }
                 if case .asked(let asked) = work {
                     decide(
                         "refused \(asked.words): \(error.message)", event: .plain(.refused),
@@ -128,46 +134,49 @@ extension Controller {
         }
         var transaction = MetadataTransaction()
         transaction.changes = next.takeChanges()
-        guard !transaction.changes.isEmpty else { return answer(answers, into: &effects) }
-        desk.storing.append((next, answers))
+        guard !transaction.changes.isEmpty else { return respond(responses, into: &effects) }
+        securityWork.storing.append((next, responses))
         store(transaction, then: .security, into: &effects)
     }
 
     /// A new cluster upgrades automatically to the format version that supports certificates.
     /// Earlier requests wait for that.
-    private func waitsForLevel(_ work: PendingSecurityWork.Work, since: Instant, now: Instant)
+    private func waitsForFormatVersion(
+        _ work: PendingSecurityWork.Work, since: Instant, now: Instant
+    )
         -> Bool
     {
         guard case .asked = work else { return false }
-        return level < .authentication && rise.isFounding && now - since < Self.foundingPatience
+        return formatVersion < .authentication && formatUpgrade.isFounding
+            && now - since < Self.foundingPatience
     }
 
     /// Returns the revocation to store with a node's removal, or nothing if it has no certificate.
     /// Storing both together ensures that a failover cannot leave the node's key valid.
     mutating func sendAway(node name: String, now: Instant) -> [MetadataChange] {
-        var next = desk.storing.last?.next ?? security
+        var next = securityWork.storing.last?.next ?? security
         let identity = Identity(.node, name)
         guard next.certificate(of: identity)?.isRevoked == false else { return [] }
         next.revoke(identity, at: wallClock(now))
         let changes = next.takeChanges()
-        desk.storing.append((next, []))
+        securityWork.storing.append((next, []))
         return changes
     }
 
     mutating func securityStored(now: Instant, into effects: inout ControllerEffects) {
-        let (next, answers) = desk.storing.removeFirst()
+        let (next, responses) = securityWork.storing.removeFirst()
         let before = security.state.number
         security = next
         // Publish the new state before responding.
         if next.state.number != before { effects.append(.security(next.state)) }
-        answer(answers, into: &effects)
-        pumpSecurity(now: now, into: &effects)
+        respond(responses, into: &effects)
+        advanceSecurity(now: now, into: &effects)
     }
 
-    private func answer(
-        _ answers: [PendingSecurityWork.Answer], into effects: inout ControllerEffects
+    private func respond(
+        _ responses: [PendingSecurityWork.Outcome], into effects: inout ControllerEffects
     ) {
-        for (request, result) in answers { effects.append(.securityAnswer(request, result)) }
+        for (request, result) in responses { effects.append(.securityResponse(request, result)) }
     }
 
     // MARK: Each of them
@@ -176,10 +185,10 @@ extension Controller {
         _ work: PendingSecurityWork.Work, on next: inout Security, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) -> CertificateGrant? {
-        guard level >= .authentication else {
+        guard formatVersion >= .authentication else {
             throw DatabaseError(
                 .unavailable,
-                "certificates need format version 3, but the cluster is at \(level.rawValue): see "
+                "certificates need format version 3, but the cluster is at \(formatVersion.rawValue): see "
                     + "kvctl upgrade status")
         }
         let clock = wallClock(now)
@@ -190,12 +199,12 @@ extension Controller {
         case .certify(let request):
             return try certify(request, on: &next, at: clock, now: now, into: &effects)
         case .asked(let request):
-            try next.carryOut(request, desk.members, at: clock)
+            try next.carryOut(request, securityWork.members, at: clock)
             if let text = Self.news(of: request, next.state) {
                 decide(text, event: .plain(.securityChanged), now: now, into: &effects)
             }
         case .step(let step):
-            guard next.step(for: desk.members, at: clock) == step else { return nil }
+            guard next.step(for: securityWork.members, at: clock) == step else { return nil }
             try next.take(step)
             decide(Self.words(for: step), event: .plain(.securityChanged), now: now, into: &effects)
         case .found(let state):
@@ -208,7 +217,7 @@ extension Controller {
                 now: now, into: &effects)
         case .shown(let holders):
             for holder in holders {
-                next.note(
+                next.record(
                     holder, isAdmittedNode: nodes.named(holder.identity.name)?.connection != nil)
             }
         case .tidy: next.tidy(at: clock)
@@ -225,7 +234,9 @@ extension Controller {
         let before = next.certificate(of: identity)
         do throws(DatabaseError) {
             let grant = try next.admit(request, isKnown: try isKnown(identity), at: clock)
-            desk.rivals.removeAll { $0.identity == identity && $0.address == request.address }
+            securityWork.rivals.removeAll {
+                $0.identity == identity && $0.address == request.address
+            }
             // Neither renewals nor logins are news.
             if identity.kind != .user, before?.key != request.key || before?.isRevoked == true {
                 decide(
@@ -260,15 +271,15 @@ extension Controller {
         _ request: CertificateRequest, _ error: DatabaseError, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        desk.rivals.removeAll { now >= $0.at + Self.rivalMemory }
+        securityWork.rivals.removeAll { now >= $0.at + Self.rivalMemory }
         let rival = PendingSecurityWork.Rival(
             identity: request.identity, address: request.address, at: now)
-        if let known = desk.rivals.firstIndex(where: {
+        if let known = securityWork.rivals.firstIndex(where: {
             $0.identity == rival.identity && $0.address == rival.address
         }) {
-            desk.rivals[known] = rival
-        } else if desk.rivals.count < Self.rivalsMax {
-            desk.rivals.append(rival)
+            securityWork.rivals[known] = rival
+        } else if securityWork.rivals.count < Self.rivalsMax {
+            securityWork.rivals.append(rival)
             decide(
                 "refused \(request.identity) at \(request.address): \(error.message)",
                 event: .plain(.refused), now: now,
@@ -282,25 +293,26 @@ extension Controller {
     mutating func observe(
         _ members: [SecurityMember], now: Instant, into effects: inout ControllerEffects
     ) {
-        desk.members = members
-        pumpSecurity(now: now, into: &effects)
-        guard isActing, level >= .authentication, desk.storing.isEmpty, clock != nil else { return }
-        if now >= desk.tidyAt {
-            desk.tidyAt = now + Self.tidyInterval
+        securityWork.members = members
+        advanceSecurity(now: now, into: &effects)
+        guard isActive, formatVersion >= .authentication, securityWork.storing.isEmpty, clock != nil
+        else { return }
+        if now >= securityWork.tidyAt {
+            securityWork.tidyAt = now + Self.tidyInterval
             enqueue(.tidy, now: now, into: &effects)
         }
         let isExchanging = security.state.authorities.contains { $0.phase != .signing }
-        desk.exchangeSince = isExchanging ? desk.exchangeSince ?? now : nil
+        securityWork.exchangeSince = isExchanging ? securityWork.exchangeSince ?? now : nil
         let shown = members.compactMap(\.shown)
         if !shown.isEmpty { enqueue(.shown(shown), now: now, into: &effects) }
         guard let step = security.step(for: members, at: wallClock(now)) else {
-            desk.readySince = nil
+            securityWork.readySince = nil
             return
         }
-        let since = desk.readySince ?? now
-        desk.readySince = since
-        guard now - since >= Self.settling, now - actingSince >= Self.securityGrace else { return }
-        desk.readySince = nil
+        let since = securityWork.readySince ?? now
+        securityWork.readySince = since
+        guard now - since >= Self.settling, now - activeSince >= Self.securityGrace else { return }
+        securityWork.readySince = nil
         enqueue(.step(step), now: now, into: &effects)
     }
 
@@ -311,11 +323,11 @@ extension Controller {
     mutating func found(
         with state: SecurityState, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActing, security.state.number == 0,
-            state.number > 1 || rise.isFounding || nodes.isEmpty
+        guard isActive, security.state.number == 0,
+            state.number > 1 || formatUpgrade.isFounding || nodes.isEmpty
         else { return }
-        if level < .authentication {
-            desk.founded = state
+        if formatVersion < .authentication {
+            securityWork.founded = state
         } else {
             enqueue(.found(state), now: now, into: &effects)
         }
@@ -323,11 +335,11 @@ extension Controller {
 
     /// The changes stored with the upgrade to the format version that supports certificates.
     mutating func foundSecurity() -> [MetadataChange] {
-        guard let founded = desk.founded else { return [] }
+        guard let founded = securityWork.founded else { return [] }
         var next = security
         next.adopt(founded)
         let changes = next.takeChanges()
-        desk.storing.append((next, []))
+        securityWork.storing.append((next, []))
         return changes
     }
 

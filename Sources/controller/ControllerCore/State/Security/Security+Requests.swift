@@ -214,11 +214,11 @@ extension Security {
             // It was lost before it signed anything.
             state.authorities.removeAll { $0.phase == .coming }
             var next = authority
-            if let place = state.authorities.firstIndex(where: {
+            if let index = state.authorities.firstIndex(where: {
                 $0.phase == .signing && lost.contains($0.number)
             }) {
                 // No certificates can be issued in the meantime, so there is nothing to wait for.
-                (state.authorities[place].phase, next.phase) = (.leaving, .signing)
+                (state.authorities[index].phase, next.phase) = (.leaving, .signing)
             }
             state.authorities.append(next)
         }
@@ -261,10 +261,10 @@ extension Security {
         user.isEnabled = change.isEnabled ?? user.isEnabled
         if let role = change.role { user.role = role }
         for rule in change.rules {
-            let place = user.rules.firstIndex { $0.pattern == rule.pattern }
-            switch (place, rule.rights.isEmpty) {
-            case (let place?, true): user.rules.remove(at: place)
-            case (let place?, false): user.rules[place] = rule
+            let index = user.rules.firstIndex { $0.pattern == rule.pattern }
+            switch (index, rule.permissions.isEmpty) {
+            case (let index?, true): user.rules.remove(at: index)
+            case (let index?, false): user.rules[index] = rule
             case (nil, false): user.rules.append(rule)
             case (nil, true):
                 throw DatabaseError(
@@ -287,8 +287,8 @@ extension Security {
         }
         let changed = user
         try self.change { state in
-            if let place = state.users.firstIndex(where: { $0.name == name }) {
-                state.users[place] = changed
+            if let index = state.users.firstIndex(where: { $0.name == name }) {
+                state.users[index] = changed
             } else {
                 state.users.append(changed)
                 state.users.sort { $0.name < $1.name }

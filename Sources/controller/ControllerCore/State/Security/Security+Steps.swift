@@ -19,7 +19,7 @@ extension Security {
     public func obstacle(_ member: SecurityMember, at clock: UInt64) -> String? {
         let isProven = !member.isPlain || member.identity.kind == .node && member.takesTLS
         if member.identity.kind == .controller {
-            if !member.hasSeal { return "has not received the CA root secret yet" }
+            if !member.hasRootSecret { return "has not received the CA root secret yet" }
         } else if !isProven, !state.hasOperatorsAuthority,
             certificate(of: member.identity)?.isValid(at: clock) != true
         {
@@ -32,8 +32,10 @@ extension Security {
 
     /// A controller with the root secret signs its own certificate, and never renews its first one.
     public func certificates(inUseBy members: [SecurityMember]) -> [CertificateHolder] {
-        let signers = members.filter { $0.identity.kind == .controller && $0.isUp && $0.hasSeal }
-            .map(\.identity)
+        let signers = members.filter {
+            $0.identity.kind == .controller && $0.isUp && $0.hasRootSecret
+        }
+        .map(\.identity)
         return certificates.filter { $0.isRevoked || !signers.contains($0.identity) }
     }
 

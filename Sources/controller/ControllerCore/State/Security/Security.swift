@@ -127,7 +127,7 @@ public struct Security: Sendable {
 
     /// Records a certificate that one of the cluster's CAs signed elsewhere. A node that returned
     /// to its earlier data directories shows an older one, whose key must be able to renew again.
-    mutating func note(_ shown: CertificateHolder, isAdmittedNode: Bool) {
+    mutating func record(_ shown: CertificateHolder, isAdmittedNode: Bool) {
         let known = certificate(of: shown.identity)
         guard isNews(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
             isAdmittedNode || shown.issuedAt > known?.issuedAt ?? 0

@@ -111,7 +111,7 @@ public struct SecurityMember: Hashable, Sendable {
     /// Accepts TLS from other daemons. Trivially true of routers, which no daemon dials.
     public var takesTLS: Bool
     /// Whether a controller can sign for all CAs.
-    public var hasSeal: Bool
+    public var hasRootSecret: Bool
     /// The connection is unauthenticated.
     public var isPlain: Bool
     /// The presented certificate, if it differs from the recorded one: a holder of the root secret
@@ -119,14 +119,15 @@ public struct SecurityMember: Hashable, Sendable {
     public var shown: CertificateHolder?
 
     public init(
-        identity: Identity, isUp: Bool, taken: UInt64, takesTLS: Bool, hasSeal: Bool, isPlain: Bool,
+        identity: Identity, isUp: Bool, taken: UInt64, takesTLS: Bool, hasRootSecret: Bool,
+        isPlain: Bool,
         shown: CertificateHolder? = nil
     ) {
         self.identity = identity
         self.isUp = isUp
         self.taken = taken
         self.takesTLS = takesTLS
-        self.hasSeal = hasSeal
+        self.hasRootSecret = hasRootSecret
         self.isPlain = isPlain
         self.shown = shown
     }

@@ -93,7 +93,7 @@ final class EtcdNode: MetadataBackend {
         var receive: () -> Void = {}
         let mailbox = loop.makeMailbox(capacity: 1) { (_: [Void]) in receive() }
         self.mailbox = mailbox
-        let place = EtcdControllerEntry(
+        let entry = EtcdControllerEntry(
             incarnation: UInt64.random(in: 1...UInt64.max), name: settings.name,
             address: settings.address, adminAddress: settings.adminAddress)
         store = try EtcdMetadataStore(
@@ -102,7 +102,7 @@ final class EtcdNode: MetadataBackend {
         transfer = try EtcdTransfer(settings.etcd)
         jobs = BackgroundJobs(loop)
         session = try EtcdSession(
-            settings: settings.etcd, place: place, seconds: settings.sessionSeconds,
+            settings: settings.etcd, entry: entry, seconds: settings.sessionSeconds,
             earlierLease: try Self.earlierLease(sessionFile),
             wake: { _ = mailbox.post(()) })
         receive = { [unowned self] in turn() }
@@ -406,12 +406,12 @@ final class EtcdNode: MetadataBackend {
 
     func controllerViews(acting term: UInt64?, admin: String) -> [ControllerView] {
         let elected = leader?.name
-        return store.controllers.map { place in
-            let isOwn = place.name == settings.name
+        return store.controllers.map { entry in
+            let isOwn = entry.name == settings.name
             return ControllerView(
-                name: place.name, rpc: place.address, admin: place.adminAddress,
-                acting: isOwn && term != nil, term: isOwn ? term ?? 0 : 0,
-                role: place.name == elected ? "leader" : "follower", reachable: true, lag: 0,
+                name: entry.name, rpc: entry.address, admin: entry.adminAddress,
+                isActive: isOwn && term != nil, term: isOwn ? term ?? 0 : 0,
+                role: entry.name == elected ? "leader" : "follower", reachable: true, lag: 0,
                 state: "member")
         }
     }
@@ -422,7 +422,7 @@ final class EtcdNode: MetadataBackend {
         return ControllersView(
             name: settings.name, rpc: settings.address, role: role,
             term: store.election?.createRevision ?? 0, form: "\(MetadataBackendKind.etcd)",
-            acting: term != nil, obstacle: obstacle,
+            isActive: term != nil, obstacle: obstacle,
             leader: Nullable(leader?.name), applied: revision, commit: revision,
             controllers: controllerViews(acting: term, admin: admin))
     }

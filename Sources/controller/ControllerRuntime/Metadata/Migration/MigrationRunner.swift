@@ -97,7 +97,7 @@ final class MigrationRunner {
         step(.check(peers: others, backupProblem: backup?.problem))
     }
 
-    func begin() { step(.begin(isActing: core.isActing, leadership: core.backend.leadership)) }
+    func begin() { step(.begin(isActive: core.isActive, leadership: core.backend.leadership)) }
 
     func leadershipChanged() { step(.leadershipChanged(core.backend.leadership)) }
 

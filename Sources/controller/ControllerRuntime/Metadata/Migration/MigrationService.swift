@@ -93,11 +93,11 @@ final class MigrationService: MigrationRunnerDelegate {
         }
     }
 
-    private func backendView() -> HomeView {
+    private func backendView() -> MetadataBackendView {
         let move = following?.move ?? settings.move
-        return HomeView(
+        return MetadataBackendView(
             name: core.name, form: "\(settings.backendKind)",
-            configured: "\(settings.configured)", acting: core.isActing,
+            configured: "\(settings.configured)", isActive: core.isActive,
             obstacle: core.backend.obstacle,
             cluster: hex(core.backend.cluster),
             revision: core.backend.state?.revision.rawValue ?? 0, move: move.map { MoveView($0) },

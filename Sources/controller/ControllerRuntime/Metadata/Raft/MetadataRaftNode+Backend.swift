@@ -74,7 +74,7 @@ extension MetadataRaftNode: MetadataBackend {
                 admin: isOwn
                     ? admin
                     : links[member.replica]?.peer?.addresses.first ?? "",
-                acting: isOwn && term != nil,
+                isActive: isOwn && term != nil,
                 term: isOwn ? term ?? 0 : 0,
                 role: role(of: member.replica, replica),
                 reachable: isReachable(member.replica),
@@ -122,7 +122,7 @@ extension MetadataRaftNode: MetadataBackend {
             name: settings.name, rpc: settings.address,
             role: replica.map { MetadataRaftMetrics.name($0.core.role) } ?? "empty",
             term: replica?.core.term.rawValue ?? 0, form: "\(MetadataBackendKind.embedded)",
-            acting: term != nil, obstacle: obstacle,
+            isActive: term != nil, obstacle: obstacle,
             leader: Nullable(leadingMember?.name),
             applied: replica?.image.position.index.rawValue ?? 0,
             commit: replica?.core.commit.rawValue ?? 0,

@@ -280,25 +280,25 @@ final class MetadataRaftNode {
 
     /// Marks the directory for formats up to `level`, which is finalized or being finalized by
     /// attempt `number`. Called repeatedly until the marker is stored.
-    func mark(_ level: FormatVersion, for number: UInt64) {
+    func mark(_ formatVersion: FormatVersion, for number: UInt64) {
         guard let identity, let replica else { return }
-        let known = identity.mark?.level ?? FormatVersion.first.rawValue
+        let known = identity.mark?.formatVersion ?? FormatVersion.first.rawValue
         // After a start, this copy shows the format version of its snapshot, because later changes are only in the log.
         let isCaughtUp =
             replica.core.leader != .none && replica.core.membership.isVoter(replica.id)
             && replica.image.position == replica.core.lastPosition
-        guard level.rawValue >= known || isCaughtUp else {
+        guard formatVersion.rawValue >= known || isCaughtUp else {
             marked = 0
             return
         }
-        let isDone = known == level.rawValue && !isMarkUnsure
+        let isDone = known == formatVersion.rawValue && !isMarkUnsure
         marked = isDone && !isMarking ? number : 0
         guard !isDone, !isMarking else { return }
         isMarking = true
         var next = identity
         next.mark =
-            level == .first
-            ? nil : FormatVersionMarker(level: level.rawValue, version: BuildInfo.version)
+            formatVersion == .first
+            ? nil : FormatVersionMarker(level: formatVersion.rawValue, version: BuildInfo.version)
         jobs.run("meta-mark") { [files, next] () throws(DatabaseError) in
             try files.write(next)
         } _: { [unowned self] result in
@@ -367,17 +367,17 @@ final class MetadataRaftNode {
     /// Set while the log cannot be written for lack of disk space or descriptors, which is transient. A controller that
     /// still leads in this state is needed for a majority.
     var resourceShortage: DatabaseError? {
-        replica?.stands(at: loop.now) == true ? replicated?.pace.obstacle : nil
+        replica?.stands(at: loop.now) == true ? replicated?.writeLatency.obstacle : nil
     }
 
     private func checkLog() {
         if let warning = replicated?.takeWarning() { log.warning(warning) }
-        let pace = replicated?.pace
+        let writeLatency = replicated?.writeLatency
         // A log looks for its files when it writes.
-        if pace?.wantsProbe(every: .seconds(5), at: EventLoop.runningNow()) == true {
+        if writeLatency?.wantsProbe(every: .seconds(5), at: EventLoop.runningNow()) == true {
             replicated?.probe()
         }
-        let obstacle = pace?.obstacle
+        let obstacle = writeLatency?.obstacle
         guard isHeldUp != (obstacle != nil) else { return }
         isHeldUp = obstacle != nil
         if let obstacle {
@@ -493,7 +493,7 @@ final class MetadataRaftNode {
     func receive(
         _ introduction: ControllerIntroduction, on connection: RPCConnection
     ) throws(DatabaseError) -> ReplicaID? {
-        if identity == nil { try adopt(introduction, connection.peer?.levels ?? .first) }
+        if identity == nil { try adopt(introduction, connection.peer?.formatVersions ?? .first) }
         guard let identity, let replica else { return nil }
         guard introduction.cluster == identity.cluster else {
             throw DatabaseError(
@@ -546,7 +546,7 @@ final class MetadataRaftNode {
 
     /// Becomes the replica that the leader assigns, if this directory is empty.
     private func adopt(
-        _ introduction: ControllerIntroduction, _ levels: FormatVersionRange
+        _ introduction: ControllerIntroduction, _ formatVersions: FormatVersionRange
     ) throws(DatabaseError) {
         let target = introduction.target
         guard target.name == settings.name else {
@@ -562,10 +562,10 @@ final class MetadataRaftNode {
                     + ", then kvctl controller add")
         }
         // The other members may send data in their format version.
-        let mark = FormatVersionMarker(level: levels.lowest, version: BuildInfo.version)
+        let mark = FormatVersionMarker(level: formatVersions.lowest, version: BuildInfo.version)
         let adopted = MetadataRaftIdentity(
             cluster: introduction.cluster, replica: target.replica, name: settings.name,
-            mark: levels.lowest > FormatVersion.first.rawValue ? mark : nil)
+            mark: formatVersions.lowest > FormatVersion.first.rawValue ? mark : nil)
         links.update([])
         try files.create(adopted, image: nil)
         log.notice("joining the metadata group", [LogField("replica", target.replica)])

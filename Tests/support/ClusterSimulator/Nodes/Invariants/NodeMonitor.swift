@@ -35,7 +35,8 @@ final class NodeMonitor: NodeObserver {
     }
 
     func didStep(_ replica: GroupReplica) {
-        if exchange(&formatVersion, with: replica.node.level) != replica.node.level {
+        if exchange(&formatVersion, with: replica.node.formatVersion) != replica.node.formatVersion
+        {
             invariants.checkFormatVersions()
         }
         let (term, commit) = (replica.core.term, replica.core.commit)
@@ -52,7 +53,7 @@ final class NodeMonitor: NodeObserver {
             recorder.count("handover.stranded")
         }
         let isNewLeader = replica.isLeader && before?.isLeader != true
-        if isNewLeader, replica.isLed {
+        if isNewLeader, replica.isRaftGroup {
             recorder.count("node.elections")
             recorder.trace("\(replica.name) leads in term \(term)")
         }

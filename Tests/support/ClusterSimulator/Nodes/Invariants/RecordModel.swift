@@ -107,7 +107,7 @@ struct RecordModel {
         let start = batch.retainOperations()
         let operations = batch.takeKept()
         return changes.noted.map { change in
-            operations.withOperation(at: start + change.place) { operation in
+            operations.withOperation(at: start + change.index) { operation in
                 switch operation {
                 case .put(let key, let value):
                     (Bytes(withoutStore(key)), isLive(value) ? Bytes(value) : nil, change.sequencer)

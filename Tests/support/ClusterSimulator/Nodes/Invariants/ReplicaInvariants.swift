@@ -58,7 +58,7 @@ public final class ReplicaInvariants {
 
     /// A node that writes a format may send it to any other, whose disks must be marked by then.
     func checkFormatVersions() {
-        let written = nodes.map(\.formatVersions.inForce).max() ?? .first
+        let written = nodes.map(\.formatVersions.finalized).max() ?? .first
         for node in nodes where node.id != .none && node.formatVersions.mark ?? .first < written {
             recorder.fail(
                 .metadata,
@@ -158,7 +158,7 @@ public final class ReplicaInvariants {
         _ rule: ClusterRule, _ replica: GroupReplica,
         _ body: (GroupHistory) throws(Violation) -> Void
     ) {
-        guard !isPastLost, replica.isLed else { return }
+        guard !isPastLost, replica.isRaftGroup else { return }
         if groups[replica.group] == nil { groups[replica.group] = GroupHistory() }
         do throws(Violation) {
             try body(groups[replica.group]!)

@@ -21,7 +21,7 @@ final class SimulatedLog: DiskLog {
     var onDurable: @Sendable (Result<UInt64, DatabaseError>) -> Void = { _ in }
     var onWritten: @Sendable (Nanoseconds, Nanoseconds) -> Void = { _, _ in }
     private(set) var statistics = LogStatistics()
-    private(set) var pace = LogWriteLatency(endedAt: .monotonic)
+    private(set) var writeLatency = LogWriteLatency(endedAt: .monotonic)
 
     private let file: SimulatedLogFile
     private var groups: [GroupID: Group] = [:]
@@ -134,8 +134,8 @@ final class SimulatedLog: DiskLog {
     func abandon() { isClosed = true }
 
     private func startWrite() {
-        guard pace.startedAt == nil, failure == nil else { return }
-        pace.startedAt = .monotonic
+        guard writeLatency.startedAt == nil, failure == nil else { return }
+        writeLatency.startedAt = .monotonic
         let number = submissions.isEmpty ? nil : lastNumber
         file.write(Array(exchange(&submissions, with: []).joined()))
         finishWrite(through: number, after: file.device.drawLatency())
@@ -146,22 +146,23 @@ final class SimulatedLog: DiskLog {
         file.device.process.schedule(after: delay) { [weak self] in
             guard let self, !isClosed else { return }
             guard file.device.isBlocked else { return didWrite(through: number) }
-            pace.obstacle = file.device.error
+            writeLatency.obstacle = file.device.error
             finishWrite(through: number, after: Self.retryInterval)
         }
     }
 
     private func didWrite(through number: UInt64?) {
         let now = Instant.monotonic
-        pace = LogWriteLatency(
-            newest: now - (pace.startedAt ?? now), endedAt: now, endsWithProbe: number == nil)
+        writeLatency = LogWriteLatency(
+            newest: now - (writeLatency.startedAt ?? now), endedAt: now,
+            endsWithProbe: number == nil)
         failure = file.device.error
         if let failure { return onDurable(.failure(failure)) }
         file.sync()
         if let number {
             statistics.batches += 1
             onDurable(.success(number))
-            onWritten(.zero, pace.newest)
+            onWritten(.zero, writeLatency.newest)
         }
         if !submissions.isEmpty { startWrite() }
     }

@@ -72,7 +72,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
     }
 
     /// Does not use the limiter, which would block the simulation's thread.
-    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
+    func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         try verifyChecksums()
         return true
     }
@@ -84,7 +84,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
     // MARK: Writing
 
     /// Cannot wait for space: `SimulatedDisk` stalls the checkpoint thread of a full disk instead.
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
+    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
         if device.isBroken, let error = device.error { throw error }
         guard writesLeft > 0 else { return }
         writesLeft -= 1
@@ -147,7 +147,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
         return statistics
     }
 
-    var lacksRoom: Bool { false }
+    var lacksSpace: Bool { false }
     var obstacle: WriteStallReason? { nil }
     func didCheckpoint(bytes: Int) { if device.random.chance(1, in: 8) { tombstones.removeAll() } }
     func reclaim(_ ranges: [KeyRange]) {}

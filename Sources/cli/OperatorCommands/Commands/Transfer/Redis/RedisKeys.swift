@@ -49,7 +49,7 @@ final class RedisKeys: KeySource {
             case .entry(let entry) where skipped.contains(entry.key): break
             case .entry(let entry):
                 guard let obstacle = try obstacle(in: entry) else {
-                    try note(entry)
+                    try record(entry)
                     return try emit(item)
                 }
                 try skip(entry.key, obstacle)
@@ -101,7 +101,7 @@ final class RedisKeys: KeySource {
             && entry.key.withUnsafeBytes(Limits.isValidTableName)
     }
 
-    private func note(_ entry: KeyEntry) throws(Failure) {
+    private func record(_ entry: KeyEntry) throws(Failure) {
         let bytes = (openBytes ?? 0) + entry.content.byteCount
         openBytes = entry.hasMore ? bytes : nil
         guard !hasSurveyed, !entry.hasMore else { return }

@@ -9,7 +9,7 @@ import ShardCore
 /// The value is read at once, or at its place between the writes of its key, so that the order of
 /// requests does not depend on when the majority speaks. A number stands here from `ask` until both the
 /// answer and the word of the majority are there.
-public struct UnconfirmedAnswers: Sendable {
+public struct UnconfirmedResponses: Sendable {
     /// What becomes of an answer.
     public enum Verdict: Sendable {
         /// It leaves now.
@@ -66,7 +66,7 @@ public struct UnconfirmedAnswers: Sendable {
     }
 
     /// The read is about to be answered. But for `.keep` this ends it.
-    public mutating func answer(_ number: UInt32, isError: Bool) -> Verdict {
+    public mutating func response(_ number: UInt32, isError: Bool) -> Verdict {
         guard let read = reads[number] else { return .send }
         if case .asked = read.state, !isError { return .keep }
         _ = remove(number)

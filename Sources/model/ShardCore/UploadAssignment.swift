@@ -4,7 +4,7 @@
 import KVBase
 
 /// Assigns a node's replica to upload the changes that its group applies.
-public struct BackupDuty: Hashable, Sendable {
+public struct UploadAssignment: Hashable, Sendable {
     public var group: GroupID
     /// Increases with each reassignment. A replica obeys the highest number that it has seen.
     public var number: UInt64

@@ -22,7 +22,9 @@ import Testing
     private static func holders(_ simulation: ClusterSimulation) -> [GroupID: [NodeID]] {
         var holders: [GroupID: [NodeID]] = [:]
         for (node, shell) in zip(simulation.nodes, simulation.shells) where node.isRunning {
-            for duty in shell.duties ?? [] { holders[duty.group, default: []].append(node.id) }
+            for assignment in shell.assignments ?? [] {
+                holders[assignment.group, default: []].append(node.id)
+            }
         }
         return holders
     }

@@ -14,7 +14,7 @@ public enum ShardStanding: Hashable, Sendable {
 }
 
 /// A shard as a group's replicated state has it.
-public struct ShardHolding: Hashable, Sendable {
+public struct ShardInventory: Hashable, Sendable {
     public var shard: Shard
     public var partitioning: Partitioning
     public var standing: ShardStanding
@@ -71,7 +71,7 @@ public struct ShardHolding: Hashable, Sendable {
 }
 
 /// One replica with its group's state as far as it has applied the log.
-public struct ReplicaHolding: Hashable, Sendable {
+public struct ReplicaInventory: Hashable, Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var engine: EngineKind
@@ -85,7 +85,7 @@ public struct ReplicaHolding: Hashable, Sendable {
     public var learners: [ReplicaID]
     /// Whether a membership change is logged but not finished.
     public var isChanging: Bool
-    public var shards: [ShardHolding]
+    public var shards: [ShardInventory]
     /// A quorum replica otherwise looks like a group of one. Tools of format version 5 read this
     /// from a final byte.
     public var isLeaderless = false
@@ -93,7 +93,7 @@ public struct ReplicaHolding: Hashable, Sendable {
     public init(
         group: GroupID, replica: ReplicaID, engine: EngineKind, disk: UInt8, isServing: Bool,
         term: Term, applied: LogIndex, voters: [Placement], learners: [ReplicaID],
-        isChanging: Bool = false, shards: [ShardHolding]
+        isChanging: Bool = false, shards: [ShardInventory]
     ) {
         self.group = group
         self.replica = replica
@@ -139,14 +139,14 @@ public struct ReplicaHolding: Hashable, Sendable {
         }
         isChanging = try reader.readBool()
         shards = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
-            try ShardHolding(from: &reader)
+            try ShardInventory(from: &reader)
         }
         if !reader.isAtEnd { isLeaderless = try reader.readBool() }
     }
 }
 
 /// A node's inventory of its replicas. On the wire the head comes first, then each replica.
-public struct NodeHoldings: Hashable, Sendable {
+public struct NodeInventory: Hashable, Sendable {
     public var cluster: UInt64
     /// The node as it registers.
     public var node: Node
@@ -160,12 +160,12 @@ public struct NodeHoldings: Hashable, Sendable {
     public var tables: [Table]
     /// The map's groups, which are known only while the node runs.
     public var groups: [Group]
-    public var replicas: [ReplicaHolding] = []
+    public var replicas: [ReplicaInventory] = []
     /// The node's encoded `SecurityState`. Empty if it has none, or if the node or the tool
     /// predates format version 3.
     public var security: Bytes = []
     /// The format version that the node writes. It comes from its hello, not from this frame.
-    public var level = FormatVersionRange.first.lowest
+    public var formatVersion = FormatVersionRange.first.lowest
 
     public init(
         cluster: UInt64, node: Node, controllerTerm: Term, isControlled: Bool,

@@ -7,7 +7,7 @@ import ValueCore
 import WireProtocol
 
 /// What a node answered to one operation. Valid as long as the frame it lies in.
-struct OperationAnswer {
+struct OperationResponse {
     var error: ErrorCode?
     var flags: ResponseFlags
     var sequencer: Sequencer
@@ -30,15 +30,15 @@ struct OperationAnswer {
     }
 
     /// There is no record.
-    static var nothing: OperationAnswer {
-        OperationAnswer(
+    static var nothing: OperationResponse {
+        OperationResponse(
             error: nil, flags: [], sequencer: .zero,
             payload: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
     /// A record exists, and only `payload` is known of it.
-    static func found(_ payload: UnsafeRawBufferPointer) -> OperationAnswer {
-        OperationAnswer(error: nil, flags: .found, sequencer: .zero, payload: payload)
+    static func found(_ payload: UnsafeRawBufferPointer) -> OperationResponse {
+        OperationResponse(error: nil, flags: .found, sequencer: .zero, payload: payload)
     }
 
     var isFound: Bool { flags.contains(.found) }
@@ -81,27 +81,27 @@ struct OperationAnswer {
 
     /// What an update did to an inline hash and to each of the fields that it named, with the
     /// values that it answers.
-    func fieldAnswers() throws(DatabaseError) -> (
-        hash: ValueAnswer, fields: [(answer: ValueAnswer, value: UnsafeRawBufferPointer?)]
+    func fieldResponses() throws(DatabaseError) -> (
+        hash: ValueResponse, fields: [(answer: ValueResponse, value: UnsafeRawBufferPointer?)]
     ) {
         var reader = ByteReader(payload)
-        let (hash, _) = try ValueAnswer.read(&reader)
+        let (hash, _) = try ValueResponse.read(&reader)
         let fields = try reader.readList(elementBytesMin: 2) { (reader) throws(DatabaseError) in
-            try ValueAnswer.read(&reader)
+            try ValueResponse.read(&reader)
         }
         return (hash, fields)
     }
 
     /// What an update did to its record, and the value that it answers.
-    func updateAnswer() throws(DatabaseError) -> (
-        answer: ValueAnswer, value: UnsafeRawBufferPointer?
+    func updateResponse() throws(DatabaseError) -> (
+        answer: ValueResponse, value: UnsafeRawBufferPointer?
     ) {
         var reader = ByteReader(payload)
-        return try ValueAnswer.read(&reader)
+        return try ValueResponse.read(&reader)
     }
 
     /// Returns the responses to a transaction's operations, in their order.
-    func parts() throws(DatabaseError) -> [OperationAnswer] {
+    func parts() throws(DatabaseError) -> [OperationResponse] {
         var reader = ByteReader(payload)
         // A replica that has one operation of a transaction has all of them.
         let holders = flags.intersection(.byAll)
@@ -111,7 +111,7 @@ struct OperationAnswer {
             guard code == 0 || ErrorCode(rawValue: code) != nil else {
                 throw DatabaseError(.malformed, "error code \(code)")
             }
-            return OperationAnswer(
+            return OperationResponse(
                 error: ErrorCode(rawValue: code),
                 flags: ResponseFlags(rawValue: try reader.readUInt8()).union(holders),
                 sequencer: try reader.readSequencer(), payload: try reader.readSlice())
