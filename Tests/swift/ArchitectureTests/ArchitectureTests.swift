@@ -70,7 +70,7 @@ enum Repository {
     /// Whoever asks where a replica may go must be able to ask twice.
     @Test func choicesOfTheControllerChangeNothing() throws {
         var readers = 0
-        for path in Repository.swiftFiles(below: "Sources/controller/ControllerCore/Choices") {
+        for path in Repository.swiftFiles(below: "Sources/controller/ControllerCore/Placement") {
             let text = try Repository.read(path)
             guard text.contains("\nextension Controller {") else { continue }
             readers += 1
