@@ -12,10 +12,10 @@ extension NodeStatus {
         for path in ["/console", NodePage.path] {
             daemon.addPage(path) { [self] request in
                 let page = NodePage(name: name, known: read(), request: request)
-                if let index = page.activeController.flatMap({
+                if let link = page.activeController.flatMap({
                     page.link(to: NodePage.path, of: $0)
                 }) {
-                    return .console(at: index)
+                    return .console(at: link)
                 }
                 return daemon.inPlaceOfConsole(request) { page.whole(status: sentence()) }
             }
