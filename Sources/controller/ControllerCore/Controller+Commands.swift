@@ -28,9 +28,7 @@ extension Controller {
                 operationOutcome(id, outcome, now: now, into: &effects)
             case .handoverCheck(let id): diskChecked(on: node, for: id, outcome)
             case .subject(let subject, let id):
-                run(id, now: now, into: &effects) {
-                    $0.commandEnded(outcome, about: subject, $1, in: $2, now: now)
-                }
+                deliver(outcome, about: subject, to: id, now: now, into: &effects)
             case .source(let target): restoreSources.observe(outcome, of: target)
             case .removal(let replica):
                 removalOutcome(replica, outcome.error, now: now, into: &effects)

@@ -60,7 +60,7 @@ struct TableOperationBench: TableRestoreCluster, TableSwapCluster, QuorumRecover
             nodes.add(node, now: .origin)
             let admission = Admission(
                 connection: ConnectionID(UInt64(node.id.rawValue)), incarnation: 1, version: "",
-                levels: .first, record: node, isNew: false)
+                formatVersions: .first, record: node, isNew: false)
             nodes.connect(admission, now: .origin)
         }
         let group = Group(id: Self.group, engine: .lsm, placements: placements, state: .active)

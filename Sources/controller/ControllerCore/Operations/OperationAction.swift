@@ -77,6 +77,8 @@ enum OperationAction {
     case holdCopy(ShardID, in: GroupID, leader: NodeID)
     /// Pauses the copy, and cancels the digests of all live replicas.
     case holdAllReplicas(ShardID, in: GroupID)
+    /// Starts the interval until the next hold is due, although nothing had to be held.
+    case scheduleHold
     /// Pauses the copy to a new replica, on the nodes that may drive it.
     case holdSnapshot(ReplicaID, in: GroupID, on: [NodeID])
     /// Runs the operation again at once. Pending pauses and cancellations take precedence.

@@ -37,6 +37,7 @@ extension Controller {
             case .holdSnapshot(let replica, let group, let nodes):
                 for node in nodes { _ = outbox.command(node, .holdFill(group, replica), .hold) }
                 scheduleHold(of: id, now: now)
+            case .scheduleHold: scheduleHold(of: id, now: now)
             case .runAgain: advanceOperation(id, now: now, into: &effects)
             case .begin(let new): begin(new, request: request, now: now, into: &effects)
             case .startReplacement(let plan, let origin, let reason):

@@ -68,6 +68,23 @@ extension Controller {
         perform(actions, of: id, now: now, into: &effects)
     }
 
+    /// Delivers the outcome of a `request`. There is one for each shard, group or table, so the machine is moved
+    /// out of its status during the call; otherwise each outcome would copy its collections.
+    mutating func deliver(
+        _ outcome: CommandOutcome, about subject: PendingCommands.Subject, to id: OperationID,
+        now: Instant, into effects: inout ControllerEffects
+    ) {
+        guard let operation = operations[id].map({ snapshot(of: $0, now: now) }) else { return }
+        var machine: (any OperationMachine)?
+        operations.update(id) { status in
+            status.pendingCommands.remove(outcome.id, about: subject)
+            machine = status.machine.take() ?? status.record.makeMachine()
+        }
+        let actions = machine?.commandEnded(outcome, about: subject, operation, in: self, now: now)
+        operations.update(id) { $0.machine = machine }
+        perform(actions ?? [], of: id, now: now, into: &effects)
+    }
+
     /// Delivers an event that only one type of machine understands. Other machines ignore it.
     mutating func run<Machine: OperationMachine>(
         _ id: OperationID, as type: Machine.Type, now: Instant,

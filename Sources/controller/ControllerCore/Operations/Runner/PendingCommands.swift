@@ -28,6 +28,11 @@ struct PendingCommands: Sendable {
         return commands[subject]?.removeFirst()
     }
 
+    /// Forgets a command whose outcome has arrived.
+    mutating func remove(_ command: UInt64, about subject: Subject) {
+        commands[subject]?.removeAll { $0 == command }
+    }
+
     mutating func remove(about subject: Subject) -> [UInt64] {
         commands.removeValue(forKey: subject) ?? []
     }

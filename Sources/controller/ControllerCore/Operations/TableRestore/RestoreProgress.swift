@@ -222,6 +222,6 @@ struct RestoreProgress: Sendable {
             else { continue }
             actions.append(.holdAllReplicas(shard.id, in: shard.group))
         }
-        return actions
+        return actions + [.scheduleHold]
     }
 }
