@@ -315,6 +315,12 @@ struct Operations: RecordOwner, Sendable {
         }
     }
 
+    mutating func didEnd(
+        _ command: UInt64, about subject: PendingCommands.Subject, of id: OperationID
+    ) {
+        update(id) { $0.pendingCommands.remove(command, about: subject) }
+    }
+
     /// Records a command about a subject. Returns an old attempt whose outcome no longer counts.
     mutating func didSend(
         _ command: UInt64, about subject: PendingCommands.Subject, of id: OperationID

@@ -76,10 +76,8 @@ extension Controller {
     ) {
         guard let operation = operations[id].map({ snapshot(of: $0, now: now) }) else { return }
         var machine: (any OperationMachine)?
-        operations.update(id) { status in
-            status.pendingCommands.remove(outcome.id, about: subject)
-            machine = status.machine.take() ?? status.record.makeMachine()
-        }
+        operations.didEnd(outcome.id, about: subject, of: id)
+        operations.update(id) { machine = $0.machine.take() ?? $0.record.makeMachine() }
         let actions = machine?.commandEnded(outcome, about: subject, operation, in: self, now: now)
         operations.update(id) { $0.machine = machine }
         perform(actions ?? [], of: id, now: now, into: &effects)
