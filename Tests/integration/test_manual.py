@@ -37,7 +37,7 @@ LIMITS = {
     "boundary keys per group": "groupStateBytesMax", "node or controller name": "daemonNameBytesMax",
     "node zone or address": "nodeTextBytesMax", "data directories per node": "dataDirectoriesMax",
     "frame between daemons": "frameBytesMax", "metadata transaction": "transactionBytesMax",
-    "response to `kvctl`": "answerBytesMax", "command, transaction or script": "programBytesMax",
+    "response to `kvctl`": "responseBytesMax", "command, transaction or script": "programBytesMax",
     "records and pages that it changes": "programWriteBytesMax", "records and pages that it reads": "programReadBytesMax",
 }
 #: The others, by their words there or in docs/develop/redis-protocol.md.

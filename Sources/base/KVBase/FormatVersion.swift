@@ -35,7 +35,7 @@ public struct FormatVersionRange: Hashable, Sendable {
         self.highest = highest
     }
 
-    /// This program's range in a cluster at `level`, whose formats lower versions cannot read.
+    /// This program's range in a cluster at `formatVersion`, whose formats lower versions cannot read.
     public static func own(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
         FormatVersionRange(lowest: formatVersion.rawValue, highest: FormatVersion.highest.rawValue)
     }

@@ -19,20 +19,20 @@ extension Controller {
         var activeBefore: (holder: String, revision: Revision)?
     }
 
-    public var isActive: Bool { if case .active = role { true } else { false } }
-    public var hasResigned: Bool { if case .resigned = role { true } else { false } }
+    public var isActive: Bool { if case .active = phase { true } else { false } }
+    public var hasResigned: Bool { if case .resigned = phase { true } else { false } }
     /// When this controller became active, or `.origin` if it is not active.
-    var activeSince: Instant { if case .active(let since) = role { since } else { .origin } }
+    var activeSince: Instant { if case .active(let since) = phase { since } else { .origin } }
 
     mutating func takeOver(into effects: inout ControllerEffects) {
-        guard case .candidate(let candidacy) = role else {
+        guard case .candidate(let candidacy) = phase else {
             preconditionFailure("internal error: the controller was activated twice")
         }
         if let before = candidacy.activeBefore, before.holder != settings.name {
             effects.append(.standBy(holder: before.holder))
             return
         }
-        role = .takingOver
+        phase = .takingOver
         let taken =
             candidacy.isFounding
             ? formatUpgrade.founded(in: term.next())
@@ -65,7 +65,7 @@ extension Controller {
     }
 
     mutating func tookOver(now: Instant, into effects: inout ControllerEffects) {
-        role = .active(since: now)
+        phase = .active(since: now)
         termRevision = revision
         outbox.beginMap(term: term)
         for group in groups.elements {
@@ -89,7 +89,7 @@ extension Controller {
     }
 
     mutating func resign(_ error: DatabaseError, into effects: inout ControllerEffects) {
-        role = .resigned
+        phase = .resigned
         let waiters =
             tables.procedures.elements.flatMap { $0.waiters + $0.dropWaiters }
             + tables.parked.map(\.waiter) + tables.lingering.waiters

@@ -11,7 +11,7 @@ import ShardCore
 /// because another one is active or the store is unavailable.
 public struct Controller: Sendable {
     public let settings: ControllerSettings
-    var role: Phase
+    var phase: Phase
     /// The cluster's ID, which was chosen at random when the cluster was created.
     public internal(set) var cluster: UInt64
     /// The term in which this controller is active.
@@ -101,7 +101,7 @@ public struct Controller: Sendable {
         self.settings = settings
         runtime = RuntimeSettings(settings)
         configured = runtime
-        role = .candidate(
+        phase = .candidate(
             Candidacy(
                 lease: lease, isFounding: durable.cluster == 0,
                 activeBefore: durable.activeController))
@@ -223,7 +223,7 @@ public struct Controller: Sendable {
     // MARK: The end of a step
 
     private mutating func flush(now: Instant, into effects: inout ControllerEffects) {
-        if case .candidate = role { return }
+        if case .candidate = phase { return }
         for table in tables.takeWoken() { advance(table, now: now, into: &effects) }
         for operation in operations.takeWoken() {
             advanceOperation(operation, now: now, into: &effects)

@@ -70,7 +70,7 @@ public struct MoveFiles: Sendable {
         try MetadataRaftFiles.refuseNewer(in: incoming(move))
     }
 
-    /// Brings the directory in line with `place`. It can be repeated after a crash at any point.
+    /// Brings the directory in line with `startAction`. It can be repeated after a crash at any point.
     public func settle(_ startAction: MetadataStartAction) throws(DatabaseError) {
         switch startAction {
         case .configured, .embedded(_, adopts: false): break

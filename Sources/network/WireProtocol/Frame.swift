@@ -84,7 +84,7 @@ public enum FrameKind: UInt8, Sendable {
     /// Node to node: how far groups' changes are in the data backup (`BackupProgress`).
     case backupProgress = 55
     /// Router or node to node: requests to the replicas of a quorum shard (`QuorumRequest`), and
-    /// their responses (`QuorumAnswer`) on the same connection. Both are sequences in any order.
+    /// their responses (`QuorumReply`) on the same connection. Both are sequences in any order.
     case quorumRequests = 56
     case quorumAnswers = 57
     /// Router to a controller that asked for it: the load by client, a sequence of `ClientHeat`.
@@ -128,7 +128,7 @@ public enum Frame {
     }
 
     /// Starts a frame, and returns the offset to pass to `end` after the body. Only a hello has
-    /// `levels`, in two header bytes that the first release ignores.
+    /// `formatVersions`, in two header bytes that the first release ignores.
     public static func begin(
         _ kind: FrameKind, formatVersions: FormatVersionRange? = nil, in writer: inout ByteWriter
     ) -> Int {
@@ -265,7 +265,7 @@ public struct Hello: Hashable, Sendable {
         Frame.end(start, in: &writer)
     }
 
-    /// Reads the body of a frame whose header says `levels`.
+    /// Reads the body of a frame whose header says `formatVersions`.
     public init(from reader: inout ByteReader, formatVersions: FormatVersionRange?)
         throws(DatabaseError)
     {

@@ -34,7 +34,7 @@ public struct DecommissionPlan: Sendable {
     {
         let id = group.record.id
         var members = group.record.placements
-        // A running copy has a target already, and `places` has reserved its space.
+        // A running copy has a target already, and `placer` has reserved its space.
         if let copy = controller.operations.working(on: id)?.record, copy.kind.bringsReplica,
             !copy.isCancelled, !members.contains(where: { $0.node == copy.new.node })
         {

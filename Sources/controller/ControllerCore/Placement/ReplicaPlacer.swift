@@ -289,7 +289,7 @@ struct ReplicaPlacer: Sendable {
         return placer
     }
 
-    /// The candidates once a copy of `bytes` to `place` is rolled back. Valid only for the group of
+    /// The candidates once a copy of `bytes` to `placement` is rolled back. Valid only for the group of
     /// that copy.
     func withoutCopy(of bytes: UInt64, to placement: Placement) -> ReplicaPlacer {
         var placer = self

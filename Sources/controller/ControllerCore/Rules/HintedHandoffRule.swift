@@ -33,7 +33,7 @@ struct HintedHandoffRule: Rule {
         }
     }
 
-    /// Whether hint stores will make room for an owner once the group's copy to `node` is cancelled. `places`: without
+    /// Whether hint stores will make room for an owner once the group's copy to `node` is cancelled. `placer`: without
     /// that copy.
     func makesRoom(
         in group: GroupStatus, withoutCopyTo node: NodeID, among placer: ReplicaPlacer,

@@ -167,7 +167,7 @@ extension Controller {
                         procedure.names[index].sendAgainAt = now + settings.commandTimeout * 5
                     }
                 }
-                operations.record(
+                operations.setNote(
                     "the name \(procedure.table.name) is taken: delete or rename the Redis key of "
                         + "that name, or stop this with: kvctl ops cancel \(procedure.operation)",
                     of: procedure.operation)

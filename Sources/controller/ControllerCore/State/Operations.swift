@@ -348,7 +348,7 @@ struct Operations: RecordOwner, Sendable {
     /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.
     mutating func forgetSpare(of id: OperationID) { update(id) { $0.record.wasSpare = false } }
 
-    mutating func record(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
+    mutating func setNote(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
     /// Restarts the stall timer, so that earlier delays do not count against the operation.
     mutating func rest(_ id: OperationID, now: Instant) {

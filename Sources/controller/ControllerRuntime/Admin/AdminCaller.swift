@@ -25,7 +25,7 @@ extension AdminCaller {
         reply(token, AdminJSON.encode(AdminSuccess(result: result)))
     }
 
-    /// `acting`: the address of the controller to ask instead.
+    /// `activeController` is the address of the controller to ask instead.
     func adminFailure(_ token: UInt32, _ error: DatabaseError, activeController: String = "") {
         reply(token, AdminJSON.encode(AdminFailure(error, activeController: activeController)))
     }

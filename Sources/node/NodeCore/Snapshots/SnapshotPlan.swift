@@ -8,7 +8,7 @@ import ReplicationCore
 public struct SnapshotPlan<Block> {
     public enum Step {
         case store(SnapshotPullProgress)
-        /// Durably. `cleared` is deleted first.
+        /// Deletes `cleared`, and then ingests `blocks` durably.
         case ingest(cleared: KeyRangeSet, blocks: [Block])
         case install(GroupState, sweeps: KeyRangeSet)
     }

@@ -18,7 +18,7 @@ struct SpanSource: Sendable {
     var shards: SortedRecords<ShardID, OwnedShard>
     /// In front of the first of `entries`.
     var before: LogPosition
-    /// All that are applied of those that the log has.
+    /// The applied entries that are still in the log.
     var entries: [LogEntry]
 
     /// Whether the position is one of the log that was applied here, or behind it.

@@ -45,12 +45,12 @@ final class ShardReadServer {
             {
                 return respond(read)
             }
-            respondShardReadsLater()
+            respondToShardReadsLater()
         }
         waiting.append(read)
     }
 
-    private func respondShardReadsLater() {
+    private func respondToShardReadsLater() {
         context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
             // Another replica has been asked for these.
             let start = context.now
@@ -64,7 +64,7 @@ final class ShardReadServer {
                 }
             }
             waiting += left
-            if !waiting.isEmpty { respondShardReadsLater() }
+            if !waiting.isEmpty { respondToShardReadsLater() }
         }
     }
 

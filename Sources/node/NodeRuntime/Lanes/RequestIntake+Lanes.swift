@@ -8,7 +8,7 @@ import Threads
 
 extension RequestIntake {
     /// Returns the sessions of which the loop has to read in this round. Others that have more go behind those that wait.
-    func responseInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession] {
+    func respondInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession] {
         // What a lane has left is read before it looks again.
         var forLoop = sessions.filter { $0.leftByLane != nil }
         let fresh = sessions.filter { $0.leftByLane == nil }

@@ -8,9 +8,9 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 
-/// Scans a view of the engine in order of keys. A group may log more meanwhile than its leader can keep, so the
-/// snapshot *advances*: each piece is read from a new view, and brings what has changed in the part that is scanned.
-/// Behind the scan it *settles* on a view, and sends what is left of that.
+/// Reads a snapshot in key order. A group may log more meanwhile than its leader can keep, so the snapshot
+/// *advances*: each piece is read from a newer view of the engine, and includes the keys that have changed in the
+/// part already sent. After the scan it *settles* on one view, and sends the remaining changes.
 ///
 /// Invariant: below `cursor` the pieces so far differ from the view only in `cleared`, `changed`, the store's garbage
 /// and tombstones that mean nothing.

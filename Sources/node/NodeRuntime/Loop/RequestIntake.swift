@@ -175,7 +175,7 @@ final class RequestIntake {
             if session.isBacklogged { suspend(session) } else { open.append(session) }
         }
         if laneScheduler.isWanted(unread: open.reduce(0) { $0 + $1.unread.byteCount }, at: now) {
-            open = responseInLanes(open, until: end)
+            open = respondInLanes(open, until: end)
         }
         guard !open.isEmpty else { return }
         let counts =

@@ -30,7 +30,7 @@ final class Responder {
         if waiter.slot == Waiter.commandSlot {
             controllers.finish(waiter, error: nil, floor: sequencer)
         } else if waiter.slot == Waiter.rangeSlot {
-            if let payload { quorum.respondRange(waiter, payload) }
+            if let payload { quorum.respondToRangeRequest(waiter, payload) }
         } else {
             respond(waiter, .ok) {
                 $0.writeResponse(
@@ -45,7 +45,7 @@ final class Responder {
         if waiter.slot == Waiter.commandSlot {
             controllers.finish(waiter, error: error)
         } else if waiter.slot == Waiter.rangeSlot {
-            quorum.respondRange(waiter, error: error)
+            quorum.respondToRangeRequest(waiter, error: error)
         } else if error.code == .notLeader {
             // Routers read a hint there, never a sentence.
             respondNotLeader(waiter, LeaderHint(term: .none, node: .none))
@@ -68,7 +68,7 @@ final class Responder {
             controllers.finish(
                 waiter, error: DatabaseError(.notLeader, "another replica is the leader"))
         } else if waiter.slot == Waiter.rangeSlot {
-            quorum.respondRange(
+            quorum.respondToRangeRequest(
                 waiter, error: DatabaseError(.notLeader, "the replica is not accepting requests"))
         } else {
             var writer = ByteWriter()

@@ -245,7 +245,7 @@ final class QuorumService {
     // MARK: Answers
 
     /// `payload`: a `QuorumReply` whose number is not filled in.
-    func respondRange(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
+    func respondToRangeRequest(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
         guard let (requester, number) = removeWaiting(waiter) else { return }
         var reader = ByteReader(payload)
         guard let made = try? QuorumReply(from: &reader) else { return }
@@ -253,7 +253,7 @@ final class QuorumService {
     }
 
     /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
-    func respondRange(_ waiter: Waiter, error: DatabaseError) {
+    func respondToRangeRequest(_ waiter: Waiter, error: DatabaseError) {
         guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
         }

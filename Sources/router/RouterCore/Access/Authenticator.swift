@@ -52,7 +52,7 @@ final class Authenticator {
         }
     }
 
-    /// The cluster's users or the router's settings have changed.
+    /// Checks the client again after users or settings have changed. `judged` caches accounts by certificate.
     func accessDidChange(judged: inout [Bytes: Account?]) {
         guard connection.authentication.isIdentified else { return classifySilentClient() }
         connection.authentication.identify(isBarred: connection.lacksRequiredTLS)

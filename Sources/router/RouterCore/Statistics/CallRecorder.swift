@@ -78,7 +78,7 @@ final class CallRecorder {
         reset()
     }
 
-    /// For when all slots are dropped.
+    /// Discards the statistics of a transaction that has not committed.
     func reset() {
         uncommitted = []
         uncommittedErrors = []

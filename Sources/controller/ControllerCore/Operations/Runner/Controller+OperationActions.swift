@@ -57,7 +57,7 @@ extension Controller {
                 decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,
                     now: now, into: &effects)
-            case .note(let text): operations.record(text, of: id)
+            case .note(let text): operations.setNote(text, of: id)
             case .measure(let measurement): record(measurement, of: id, now: now)
             case .request(let command, let node, let subject):
                 let sent = outbox.command(node, command, .subject(subject, of: id))

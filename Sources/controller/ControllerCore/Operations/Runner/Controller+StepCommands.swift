@@ -65,10 +65,10 @@ extension Controller {
         guard now >= status.sendAgainAt else { return }
         let id = status.record.id
         guard let leader = serving(group) else {
-            return operations.record("group \(group) has no serving leader", of: id)
+            return operations.setNote("group \(group) has no serving leader", of: id)
         }
         guard !operations.awaitsReconciliation(group) else {
-            return operations.record(
+            return operations.setNote(
                 "group \(group) may hold outdated shards after a quorum recovery", of: id)
         }
         let sent = outbox.command(leader, .shard(group, shardCommand), .operation(id))

@@ -9,7 +9,8 @@ import ShardCore
 /// activation returns the shard to the source. A later one reverses the move: source and target exchange
 /// their roles, and the same steps run again at higher epochs.
 ///
-/// A *handover* copies nothing, and goes from e to e+2 within the stored step `switching`. If it cannot
+/// A *handover* copies nothing: both groups have their replicas on the same disks, so the target takes over the
+/// records that the fence has frozen there. It goes from e to e+2 within the stored step `switching`. If it cannot
 /// be completed soon, the shard returns to the source, and the operation starts again as a copy.
 ///
 /// This type decides which command comes next. `ShardMoveChanges` and `ShardMoveRollback` build what is
@@ -62,6 +63,9 @@ struct ShardMove: OperationMachine {
     /// Whether the target has promised to refuse the shard.
     var isDeclined: Bool { step == .settleFence || step == .reactivateSource }
 
+    /// Whether the stored step is `declining`, in which the move is being aborted.
+    private var isAborting: Bool { firstStep == .declineTarget }
+
     /// Starts or resumes a stored step. Fails if that step is not part of a move.
     init?(at stored: OperationRecord.Step) {
         switch stored {
@@ -93,7 +97,7 @@ struct ShardMove: OperationMachine {
         }
         switch step {
         case .fenceSource:
-            if isConfirmed, firstStep == .declineTarget { return begin(.takeOver) }
+            if isConfirmed, isAborting { return begin(.takeOver) }
             if isConfirmed { return begin(work.isHandover ? .checkDisks : .activateTarget) }
             // Clients must not wait behind a fence for a target that cannot take over.
             if !operation.mayHaveSent, cluster.serving(work.target) == nil {
@@ -186,7 +190,7 @@ struct ShardMove: OperationMachine {
         case .activateTarget where !isReversal:
             // The source is already fenced, so waiting for this target would keep clients waiting too.
             return changes.rollback.abort(refusal: error)
-        case .takeOver where firstStep == .declineTarget: return retry(from: .declineTarget)
+        case .takeOver where isAborting: return retry(from: .declineTarget)
         case .takeOver:
             return changes.rollback.abandonHandover(
                 "group \(changes.work.target) refused the handover: \(error.message)")
@@ -227,7 +231,7 @@ struct ShardMove: OperationMachine {
         guard let work = record.work else { return [] }
         let rollback = ShardMoveRollback(record, work)
         switch step {
-        case _ where work.isHandover && firstStep == .declineTarget:
+        case _ where work.isHandover && isAborting:
             return rollback.cancelAbandonedHandover()
         case .fenceSource, .activateTarget, .checkDisks, .takeOver, .confirmOriginalFinish:
             return operation.mayHaveSent || work.isReversed

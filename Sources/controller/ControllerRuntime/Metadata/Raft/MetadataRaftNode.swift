@@ -278,7 +278,7 @@ final class MetadataRaftNode {
 
     // MARK: Disk
 
-    /// Marks the directory for formats up to `level`, which is finalized or being finalized by
+    /// Marks the directory for formats up to `formatVersion`, which is finalized or being finalized by
     /// attempt `number`. Called repeatedly until the marker is stored.
     func mark(_ formatVersion: FormatVersion, for number: UInt64) {
         guard let identity, let replica else { return }
