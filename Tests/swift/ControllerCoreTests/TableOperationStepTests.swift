@@ -187,6 +187,19 @@ import Testing
         #expect(end(after: 60)?.outcome.hasPrefix("1 step, no further improvement") == true)
     }
 
+    @Test(arguments: [false, true]) func aPausedRestoreWithNothingToHoldWaits(isDue: Bool) {
+        var progress = RestoreProgress([])
+        let actions = progress.hold(isDue: isDue, in: TableOperationBench(), now: now)
+        #expect(actions.contains { if case .scheduleHold = $0 { true } else { false } } == isDue)
+    }
+
+    @Test func aCommandWithAnOutcomeIsForgotten() {
+        var pending = PendingCommands()
+        for command in UInt64(1)...3 { _ = pending.add(command, about: .group(group)) }
+        pending.remove(2, about: .group(group))
+        #expect(pending.removeAll() == [1, 3])
+    }
+
     @Test func onlyTheLatestAttemptsOfACommandCount() {
         var pending = PendingCommands()
         let expired = (UInt64(1)...10).compactMap { pending.add($0, about: .shard(shard)) }
