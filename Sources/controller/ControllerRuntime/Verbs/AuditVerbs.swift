@@ -4,7 +4,7 @@ import ControllerCore
 import Cryptography
 import KVBase
 
-/// Handles the verbs of `kvctl audit`.
+/// Handles the verbs that read and verify the audit log.
 struct AuditVerbs {
     let core: CoreDriver
     let audit: AuditLog
