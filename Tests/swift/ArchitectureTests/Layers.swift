@@ -74,7 +74,8 @@ enum Rules {
     /// Foundation costs start-up time and memory: only tools and the controller may have it.
     static let foundationModules: Set<String> = ["Foundation", "FoundationEssentials"]
     static let foundationUsers: Set<String> = [
-        "OperatorCommands", "AdminAPI", "OperatorClient", "ControllerRuntime", "kvbench", Layers.testKit,
+        "OperatorCommands", "AdminAPI", "OperatorClient", "ControllerRuntime", "kvbench",
+        Layers.testKit,
         "EtcdMetadata", "ClusterSimulator",
     ]
 
