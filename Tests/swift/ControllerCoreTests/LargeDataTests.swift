@@ -81,24 +81,18 @@ import Testing
     enum RepairEnd: CaseIterable { case completed, paused, completedAfterFailover }
 
     @Test(arguments: RepairEnd.allCases)
-    func onlyTheNodeThatARepairWaitsForGetsNoReplicasForBalance(end: RepairEnd) throws {
+    func noReplicaMovesForBalanceUntilARepairEnds(end: RepairEnd) throws {
         var options = Base.options(nodes: 6, spares: 1)
-        options.settings.groupsInitial = 8
+        options.settings.groupsInitial = 4
         let simulation = ClusterSimulation(seed: 4, options)
         simulation.run(for: .seconds(4))
         simulation.operate(1, .configure(name: "rebalance.quiet", value: "1s"))
-        simulation.operate(2, .configure(name: "replacements.max", value: "8"))
-        func snapshot() throws -> LoadSnapshot {
-            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot
-        }
-        // These are healthy, and would be chosen if no repair needed them.
-        func reserved() throws -> [String] {
-            let nodes = try #require(simulation.controller).nodes
-            return try snapshot().nodes.filter { $0.mayLead && !$0.mayReceive }
-                .compactMap { nodes[$0.id]?.record.name }
+        func mayMoveAReplica() throws -> Bool {
+            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot.groups
+                .contains(where: \.mayMoveReplica)
         }
         simulation.run(for: .seconds(15))
-        #expect(try reserved() == [])
+        #expect(try mayMoveAReplica())
         simulation.nodes[6].isDeaf = true
         simulation.crash(node: 0)
         simulation.run(for: .seconds(18))
@@ -106,17 +100,16 @@ import Testing
             simulation.crashController()
             simulation.run(for: .seconds(15))
         }
-        #expect(try reserved() == ["node-7"], "\(Base.steps(simulation))")
-        #expect(try snapshot().groups.contains(where: \.mayMoveReplica))
+        #expect(try !mayMoveAReplica(), "\(Base.steps(simulation))")
         if end == .paused {
             for (index, repair) in simulation.store.durable.operations.enumerated() {
-                simulation.operate(UInt64(3 + index), .pause(repair.id))
+                simulation.operate(UInt64(2 + index), .pause(repair.id))
             }
         } else {
             simulation.nodes[6].isDeaf = false
         }
         simulation.run(for: .seconds(30))
-        #expect(try reserved() == [], "\(Base.steps(simulation))")
+        #expect(try mayMoveAReplica(), "\(Base.steps(simulation))")
     }
 
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.

@@ -80,8 +80,6 @@ struct BalanceInput {
             cluster.serving($0.target)
                 ?? cluster.formations.firstLeader(of: $0.target, among: cluster.operations)
         }
-        // A disk receives one replica at a time, so a replica that moves for load could delay a repair.
-        let awaited = requested == nil ? cluster.rules.repair.awaitedDisks.map(\.node) : []
         return cluster.nodes.elements.compactMap { status in
             guard !status.record.isSpare else { return nil }
             let id = status.record.id
@@ -101,7 +99,7 @@ struct BalanceInput {
                 && status.isSettled(for: quiet, now: cluster.now)
             node.mayReceive =
                 node.mayLead && status.isEligible && scope == .everything
-                && (room != nil || status.disks.isEmpty) && !awaited.contains(id)
+                && (room != nil || status.disks.isEmpty)
             node.freeSpace = room ?? .max
             node.cpu = status.vitals.map { Int($0.utilization) }
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
@@ -128,6 +126,10 @@ struct BalanceInput {
         // Moving the leader's replica would move the leader too.
         let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
         let quiet = quiet
+        // A disk receives one replica at a time, so a replica that moves for load could delay a repair. Holding back
+        // only the awaited disks is not enough, because a repair's target is unknown until it is its turn.
+        let yieldsToRepair =
+            requested == nil && cluster.mode(of: .repair) == .auto && cluster.rules.repair.hasWork
         var kinds: [GroupKind] = []
         let allowsHandovers =
             cluster.settings.allowsHandovers && cluster.formatVersion >= .handovers
@@ -156,7 +158,7 @@ struct BalanceInput {
                 if !cluster.canTakeOver(index, in: status) { group.unready.append(node) }
             }
             group.mayMoveReplica =
-                isHealthy && !fixedReplicas.contains(id)
+                isHealthy && !yieldsToRepair && !fixedReplicas.contains(id)
                 && cluster.unrest(in: status, within: quiet) == nil
             group.freeSpace =
                 isHealthy && status.lacking == 0 ? cluster.spaceForShards(in: status) : nil
