@@ -32,7 +32,7 @@ extension NodeServer: ControllerLinkDelegate {
         try identity.write(to: disks.map { ($0.index, $0.path) }, formatVersions)
         context.cluster.written(identity)
         context.cluster.formatVersions.written(formatVersions)
-        // The format version may have been in force before this node came.
+        // The format version may have been finalized before this node joined.
         backup.open()
         publishStatus()
         log.notice(

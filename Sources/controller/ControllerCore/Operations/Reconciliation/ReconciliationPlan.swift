@@ -5,7 +5,7 @@ import ShardCore
 /// commands to a group.
 ///
 /// It rests on two invariants: the epoch of a key only rises, and a group is never behind the map unless it was
-/// recovered. Each plan is made anew from what the groups hold, and takes every shard one step further.
+/// recovered. Each plan is rebuilt from the shards that the groups report, and advances each by one step.
 struct ReconciliationPlan {
     /// Keys of a shard, and the group that has the best records of them.
     struct Piece {
