@@ -249,6 +249,7 @@ package.targets += [
         "backup/BackupCore", ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore"]),
     core(
         "backup/RestoreCore", ["KVBase", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore"]),
+    core("backup/MetadataRecovery", ["KVBase", "ShardCore", "SecurityCore", "ControllerCore"]),
     part(
         "backup/ObjectStore",
         [
@@ -265,7 +266,7 @@ package.targets += [
         "backup/MetadataBackup",
         [
             "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
-            "DataBackup", "BackupCore", "ShardCore",
+            "DataBackup", "BackupCore", "ShardCore", "MetadataRecovery",
         ]),
 ]
 
@@ -322,11 +323,13 @@ package.targets += [
 // kvcontrollerd, the control plane.
 package.targets += [
     core("controller/BalanceCore", ["KVBase"]),
+    core("controller/LoadHistory", ["KVBase", "ShardCore"]),
+    core("controller/GrayFailures", ["KVBase", "ShardCore"]),
     core(
         "controller/ControllerCore",
         [
             "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
-            "SettingsCore",
+            "SettingsCore", "LoadHistory", "GrayFailures",
         ]),
     core("controller/HealthCore", ["KVBase", "TelemetryCore"]),
     core("controller/FleetCore", ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"]),
@@ -336,6 +339,7 @@ package.targets += [
         [
             "KVBase", "QuorumCore", "ShardCore", "SecurityCore", "BalanceCore", "ControllerCore",
             "BackupCore", "RestoreCore", "TelemetryCore", "HealthCore", "AdminAPI", "SettingsCore",
+            "LoadHistory", "GrayFailures",
         ]),
     shell(
         "controller/ControllerRuntime",
@@ -347,7 +351,7 @@ package.targets += [
             "Metrics", "Daemon", "Trust", "AdminHTTP", "Configuration", "SystemdSupport",
             "FleetCore", "OperatorClient", "CConsole", "BalanceCore", "AdminAPI", "RecordFiles",
             "ValueCore", "TelemetryCore", "HealthCore", "RestoreCore", "ClusterReports",
-            "CollectionCore",
+            "CollectionCore", "LoadHistory",
         ]),
     program("controller/kvcontrollerd", ["ControllerRuntime"]),
 ]
@@ -357,7 +361,7 @@ package.targets += [
     core("deploy/DeployCore", ["KVBase", "SettingsCore"]),
     part(
         "deploy/TopologyFile",
-        ["KVBase", "SettingsCore", "DeployCore", "ControllerCore", "ObjectStore", "CYAML"]),
+        ["KVBase", "SettingsCore", "DeployCore", "ObjectStore", "CYAML"]),
     shell(
         "deploy/Deployment",
         [
@@ -384,7 +388,7 @@ package.targets += [
             "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
             "OperatorClient", "SecurityCore", "SecurityFiles", "Compression", "RecordFiles",
             "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
-            "Deployment", "Quantities",
+            "Deployment", "Quantities", "MetadataRecovery",
         ]),
     program("cli/kvctl", ["OperatorCommands"]),
     program(
@@ -467,7 +471,8 @@ package.targets += tests([
     "ControllerCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
         "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit", "BalanceCore",
-        "FleetCore",
+        "FleetCore", "LoadHistory", "GrayFailures", "MetadataRecovery", "SettingsCore",
+        "ClusterReports",
     ],
     "TelemetryCoreTests": ["KVBase", "TelemetryCore"],
     "HealthCoreTests": ["KVBase", "TelemetryCore", "HealthCore"],
@@ -524,7 +529,7 @@ package.targets += tests([
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
         "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
         "TelemetryCore", "HealthCore", "ClusterReports", "CollectionCore", "RecordFiles",
-        "ValueCore",
+        "ValueCore", "LoadHistory",
     ],
     "RestoreCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",
@@ -532,7 +537,7 @@ package.targets += tests([
     ],
     "ClusterReportsTests": [
         "KVBase", "ShardCore", "BalanceCore", "ControllerCore", "TelemetryCore", "HealthCore",
-        "BackupCore", "AdminAPI", "ClusterReports", "ControllerKit", "TestKit",
+        "BackupCore", "AdminAPI", "ClusterReports", "ControllerKit", "TestKit", "GrayFailures",
     ],
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",

@@ -246,8 +246,8 @@ def test_settings_exist(cluster):
     known |= set(re.findall(r'\(verb, arguments\) = \(\s*"([a-z.-]+)"', audit))
     known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
               for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
-    aliases = (REPOSITORY / "Sources/controller/ControllerCore/State/RuntimeSettingAliases.swift").read_text()
-    known |= set(re.findall(r'"([a-z.-]+)": \.', aliases))
+    aliases = (REPOSITORY / "Sources/daemon/SettingsCore/RuntimeSettingAliases.swift").read_text()
+    known |= set(re.findall(r'"([a-z.-]+)": "', aliases))
     unknown = {f"{name(page)}: {setting}" for page in FOR_USERS
                for setting in re.findall(r"`([a-z]+(?:[.-][a-z]+)*\.[a-z-]+)(?: = [^`]*)?`", prose(page))
                if setting not in known and setting.replace(".", "-") not in flags and not FILES.match(setting)}

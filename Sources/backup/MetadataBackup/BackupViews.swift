@@ -3,6 +3,7 @@
 import AdminAPI
 import ControllerCore
 import KVBase
+import MetadataRecovery
 import ObjectStore
 
 extension BackupSpanView {

@@ -1,5 +1,6 @@
 // Metadata that a new cluster inherits from a lost one.
 
+import ControllerCore
 import KVBase
 import SecurityCore
 import ShardCore

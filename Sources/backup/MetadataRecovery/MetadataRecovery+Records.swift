@@ -1,5 +1,6 @@
 // The recovered metadata as records, with every counter above what can have been issued.
 
+import ControllerCore
 import KVBase
 import SecurityCore
 import ShardCore

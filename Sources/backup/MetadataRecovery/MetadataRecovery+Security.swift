@@ -1,5 +1,6 @@
 // Recovers the security state after a restore. Daemons accept none older than their current one.
 
+import ControllerCore
 import KVBase
 import SecurityCore
 import ShardCore

@@ -1,5 +1,6 @@
 // Recovers shard ownership from the groups' own states, and fills the gaps between them.
 
+import ControllerCore
 import KVBase
 import ShardCore
 
@@ -276,11 +277,9 @@ extension MetadataRecovery {
     /// Records the restore itself as the latest operation.
     mutating func recordRestore() {
         var record = OperationRecord(
-            id: IDAllocators.take(&nextOperation), kind: .restore, step: .done,
-            reason: "all controllers were lost", group: .none, old: .nowhere, new: .nowhere)
+            restored: IDAllocators.take(&nextOperation), kind: .restore, step: .done,
+            origin: OperationRecord.operatorOrigin, reason: "all controllers were lost", at: clock)
         record.outcome = summary
-        record.startedAt = clock
-        record.changedAt = clock
         record.endedAt = clock
         operations.append(record)
         ended.append(record.id)
@@ -402,14 +401,10 @@ extension MetadataRecovery {
             epoch: shard.epoch)
         work.isReversed = isReversed
         var record = OperationRecord(
-            id: IDAllocators.take(&nextOperation), kind: .move, step: step, origin: "restore",
-            reason: "was in progress before the metadata restore", group: source, old: .nowhere,
-            new: .nowhere,
-            work: work)
+            restored: IDAllocators.take(&nextOperation), kind: .move, step: step, origin: "restore",
+            reason: "was in progress before the metadata restore", work: work, at: clock)
         // A reversal must not be cancelled again: neither group has all the records, so it cannot be declined.
         record.isCancelled = isReversed
-        record.startedAt = clock
-        record.changedAt = clock
         operations.append(record)
         observe(
             "changed",

@@ -5,6 +5,7 @@
 // knows: names, settings and intended placements. Ids, epochs and terms continue above everything
 // that can have been issued.
 
+import ControllerCore
 import KVBase
 import SecurityCore
 import ShardCore
@@ -366,17 +367,16 @@ public struct MetadataRecovery {
                             + "\(record.group.id), is unknown; it will be admitted when it "
                             + "connects")
                     nodes.set(
-                        Node(
-                            id: placement.node, name: Controller.unknownNode(placement.node),
-                            rpcAddress: "", adminAddress: "", zone: "", isSpare: false,
-                            diskCount: placement.disk + 1), for: placement.node)
+                        Node(unknown: placement), for: placement.node)
                 }
                 nodes.update(placement.node) { $0.isSpare = false }
             }
         }
         for node in nodes.elements {
             let isHere = inventories.contains { $0.node.id == node.id }
-            let isUsed = groups.elements.contains { $0.group.placementIndex(node: node.id) != nil }
+            let isUsed = groups.elements.contains {
+                $0.group.placements.contains { $0.node == node.id }
+            }
             if !isHere, !isUsed, isBookNewer,
                 book?.nodes.contains(where: { $0.id == node.id }) == false
             {
@@ -439,8 +439,4 @@ public struct MetadataRecovery {
     static func list(_ placements: [Placement]) -> String {
         placements.map { "\($0.replica) on node \($0.node)" }.joined(separator: ", ")
     }
-}
-
-extension Group {
-    func placementIndex(node: NodeID) -> Int? { placements.firstIndex { $0.node == node } }
 }

@@ -1,5 +1,6 @@
 // Summarizes a state of the metadata for operators who inspect a backup.
 
+import ControllerCore
 import KVBase
 import ShardCore
 

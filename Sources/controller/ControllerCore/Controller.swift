@@ -1,3 +1,4 @@
+import GrayFailures
 import KVBase
 import SecurityCore
 import ShardCore

@@ -77,7 +77,9 @@ public struct NetworkDiagnosis: Sendable {
     private var suspects: [NodeID] = []
     private var judgedAt = Instant.origin
 
-    mutating func observe(_ reports: [LinkMeasurement], from node: NodeID, now: Instant) {
+    public init() {}
+
+    public mutating func observe(_ reports: [LinkMeasurement], from node: NodeID, now: Instant) {
         matrix.add(reports, from: node, now: now)
         for suspect in suspects {
             guard var comparison = comparisons[suspect] else { continue }
@@ -99,7 +101,7 @@ public struct NetworkDiagnosis: Sendable {
     }
 
     /// The node restarted or was removed, or an operator has repaired it.
-    mutating func forget(_ node: NodeID, among nodes: [NodeID], now: Instant) {
+    public mutating func forget(_ node: NodeID, among nodes: [NodeID], now: Instant) {
         matrix.reset(node, among: nodes, now: now)
         faults.remove(node)
         comparisons.remove(node)
@@ -107,7 +109,7 @@ public struct NetworkDiagnosis: Sendable {
     }
 
     /// Updates `faults` and `unattributed`, at most once a second. Returns whether it did.
-    mutating func judge(now: Instant, nodes: () -> [NodeID]) -> Bool {
+    public mutating func judge(now: Instant, nodes: () -> [NodeID]) -> Bool {
         guard now - judgedAt >= Self.interval else { return false }
         judgedAt = now
         let bad = matrix.badPairs(now: now)

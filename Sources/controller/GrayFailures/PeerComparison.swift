@@ -4,16 +4,16 @@ import KVBase
 import ShardCore
 
 /// Takes one sample per node and second. Peers are looked up only for a node whose own figures are bad.
-struct PeerComparison: Sendable {
+public struct PeerComparison: Sendable {
     /// What sets a node apart, with the figures.
-    struct Symptoms: Hashable, Sendable {
-        var stall: String?
+    public struct Symptoms: Hashable, Sendable {
+        public var stall: String?
         /// The symptom of each disk, by disk index.
         var disks: [String?] = []
 
         var isEmpty: Bool { stall == nil && disks.allSatisfy { $0 == nil } }
 
-        func disk(_ index: Int) -> String? { index < disks.count ? disks[index] : nil }
+        public func disk(_ index: Int) -> String? { index < disks.count ? disks[index] : nil }
     }
 
     /// A figure is a symptom if it reaches both `floor` and `factor` times that of the peers.
@@ -92,13 +92,15 @@ struct PeerComparison: Sendable {
     /// Groups that slow down whichever node leads them. They expire, because it may have been a coincidence.
     private var overloading: [Episode] = []
 
-    func symptoms(of node: NodeID) -> Symptoms { histories[node]?.symptoms ?? Symptoms() }
+    public init() {}
+
+    public func symptoms(of node: NodeID) -> Symptoms { histories[node]?.symptoms ?? Symptoms() }
 
     /// The node restarted or was removed.
-    mutating func forget(_ node: NodeID) { histories.remove(node) }
+    public mutating func forget(_ node: NodeID) { histories.remove(node) }
 
     /// Adds a node's sample and judges the node. `led` returns the groups that it leads.
-    mutating func observe(
+    public mutating func observe(
         _ node: NodeID, vitals: NodeVitals?, disks: [DiskReport], now: Instant,
         peers: () -> [NodeID], led: () -> [GroupID]
     ) {
@@ -188,5 +190,5 @@ struct PeerComparison: Sendable {
 
 extension [UInt64] {
     /// With two peers this is the worse one, so a node stands out only against a majority of them.
-    var upperMedian: UInt64? { isEmpty ? nil : sorted()[count / 2] }
+    public var upperMedian: UInt64? { isEmpty ? nil : sorted()[count / 2] }
 }

@@ -18,18 +18,12 @@ public struct HeatColumn: Hashable, Sendable {
     let body: HeatCells
 
     /// Accepts `cells` in any order, and merges as many as needed to fit the size limit.
-    init(start: UInt32, minutes: UInt32, seconds: UInt32, _ cells: [HeatCell]) {
+    public init(start: UInt32, minutes: UInt32, seconds: UInt32, _ cells: [HeatCell]) {
         self.start = start
         self.minutes = minutes
         self.seconds = min(seconds, minutes * 60)
         let bytesMax = minutes == 1 ? Self.minuteBytesMax : Self.quarterBytesMax
         body = HeatCells(cells, bytesMax: bytesMax)
-    }
-
-    public init(_ count: HeatCount) {
-        self.init(
-            start: count.minute, minutes: 1, seconds: count.seconds,
-            count.cells.filter { $0.table != .none })
     }
 
     /// The first minute after the period.

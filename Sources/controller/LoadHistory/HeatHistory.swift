@@ -113,15 +113,12 @@ public struct HeatHistory: Sendable {
         }
     }
 
-    // MARK: Taking in
+    // MARK: Adding
 
-    public mutating func add(_ count: HeatCount) {
-        for table in count.tables {
-            add(.table(table), now: count.minute)
-            tables.update(table.id) { $0.see(at: count.minute) }
-        }
-        add(.column(HeatColumn(count)), now: count.minute)
-        for kind in HeatPart.Kind.allCases { add(PartsColumn(kind, of: count), now: count.minute) }
+    /// Records that the table had load in this minute, even if it is too small for a cell of its own.
+    public mutating func add(_ table: HeatTable, activeAt minute: UInt32) {
+        add(.table(table), now: minute)
+        tables.update(table.id) { $0.see(at: minute) }
     }
 
     /// `now` is in minutes since 1970.
@@ -176,7 +173,7 @@ public struct HeatHistory: Sendable {
         thinOut(around: max(column.start, now))
     }
 
-    // MARK: Thinning out
+    // MARK: Eviction
 
     /// Evicts the columns furthest from the present, so that those recorded under a wrong clock go
     /// first and cannot displace others for long.
@@ -235,7 +232,7 @@ public struct HeatHistory: Sendable {
         }
     }
 
-    // MARK: Passing on
+    // MARK: Replication
 
     /// Returns about `bytesMax` of the changes after `change`, oldest first, and the number of the
     /// last one included.

@@ -17,7 +17,7 @@ public enum HeatPart: Hashable, Sendable {
         public var countMax: Int { self == .nodes ? 256 : 64 }
     }
 
-    var kind: Kind { if case .node = self { .nodes } else { .clients } }
+    public var kind: Kind { if case .node = self { .nodes } else { .clients } }
 
     /// The encoded name under which a column stores it.
     var bytes: Bytes {
@@ -47,11 +47,15 @@ public struct PartsColumn: Hashable, Sendable {
     /// For each source: its `bytes`, the length of its cells in 2 bytes, and the cells.
     private let body: Bytes
 
-    init(_ kind: HeatPart.Kind, of count: HeatCount) {
+    /// Keeps the busiest of the `parts` that are of this kind.
+    public init(
+        _ kind: HeatPart.Kind, start: UInt32, seconds: UInt32,
+        _ parts: [(part: HeatPart, cells: [HeatCell])]
+    ) {
         self.kind = kind
-        start = count.minute
-        seconds = min(count.seconds, 60)
-        let parts = count.parts.filter { $0.part.kind == kind }
+        self.start = start
+        self.seconds = min(seconds, 60)
+        let parts = parts.filter { $0.part.kind == kind }
         let times = parts.map { $0.cells.reduce(UInt64(0)) { $0 &+ $1.heat.time } }
         let busiest = parts.indices.sorted { (times[$1], $0) < (times[$0], $1) }
         // Names may take at most half of the space.

@@ -3,16 +3,16 @@
 /// Aliases are resolved on input only. Settings are stored, listed and logged under their canonical
 /// names, which older releases also know.
 public enum RuntimeSettingAliases {
-    private static let aliases: [String: RuntimeSetting] = [
-        "split.cooldown": .splitQuiet,
-        "merge.cooldown": .mergeQuiet,
-        "rebalance.cooldown": .rebalanceQuiet,
-        "cancel.cooldown": .holdAfterCancel,
-        "transfer.cooldown": .holdAfterTransfer,
-        "moves.source.retention": .releaseAfter,
-        "data-backup.retention": .dataBackupKeep,
+    static let aliases: [String: String] = [
+        "split.cooldown": "split.quiet",
+        "merge.cooldown": "merge.quiet",
+        "rebalance.cooldown": "rebalance.quiet",
+        "cancel.cooldown": "hold.cancel",
+        "transfer.cooldown": "hold.transfer",
+        "moves.source.retention": "release.after",
+        "data-backup.retention": "data-backup.keep",
     ]
 
     /// Returns `name` unchanged if it is not an alias.
-    public static func canonicalName(_ name: String) -> String { aliases[name]?.name ?? name }
+    public static func canonicalName(_ name: String) -> String { aliases[name] ?? name }
 }

@@ -1,5 +1,4 @@
 // Reads the `settings` of a topology file, with the checks of the daemons themselves.
-import ControllerCore
 import DeployCore
 import KVBase
 import ObjectStore

@@ -9,6 +9,7 @@ import Testing
 @testable import ClusterReports
 @testable import ControllerCore
 @testable import ControllerKit
+@testable import GrayFailures
 
 @Suite struct NetworkReportTests {
     /// A cluster in which these links, given by the ids of their ends, were interrupted twice.

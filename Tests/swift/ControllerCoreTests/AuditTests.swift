@@ -1,5 +1,6 @@
 // The audit log: what is stored, that it outlives a controller, and that tampering shows.
 
+import ClusterReports
 import Cryptography
 import KVBase
 import TestKit

@@ -8,6 +8,7 @@ import Testing
 
 @testable import ControllerCore
 @testable import ControllerKit
+@testable import GrayFailures
 
 /// Three nodes with one group, which node 1 leads at first, and a spare. Transfers and elections succeed at once.
 private final class GrayCluster {

@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import LoadHistory
 
 /// Tables that are cut and joined, with requests that fall on some of their keys.
 private struct HeatWorld {
@@ -67,6 +68,14 @@ extension [HeatCell] {
 extension HeatHistory {
     /// At the time that it tells of.
     fileprivate mutating func add(_ record: HeatRecord) { add(record, now: 0) }
+}
+
+extension PartsColumn {
+    fileprivate init(_ kind: HeatPart.Kind, of count: HeatCount) {
+        self.init(
+            kind, start: count.minute, seconds: count.seconds,
+            count.parts.map { ($0.part, $0.cells) })
+    }
 }
 
 extension HeatCount {

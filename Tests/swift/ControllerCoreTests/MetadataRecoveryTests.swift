@@ -1,5 +1,6 @@
 // Metadata rebuilt from an older state and from what simulated groups hold.
 
+import ClusterReports
 import Cryptography
 import FleetCore
 import KVBase
@@ -12,6 +13,7 @@ import ValueCore
 
 @testable import ControllerCore
 @testable import ControllerKit
+@testable import MetadataRecovery
 
 extension ClusterSimulation {
     /// What the nodes that run answer.

@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import GrayFailures
 
 /// Nodes that report once a second, with random loss. Node 1 leads, so its links are busy and the others are idle.
 private final class Network {

@@ -7,6 +7,7 @@ import Testing
 
 @testable import ControllerCore
 @testable import ControllerKit
+@testable import MetadataRecovery
 
 private let shop = QuotaSubject(.user, "shop")
 private let quota = Quota(shop, QuotaAmounts(requests: 1_000))

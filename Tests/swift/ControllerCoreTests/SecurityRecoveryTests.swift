@@ -9,6 +9,7 @@ import Testing
 
 @testable import ControllerCore
 @testable import ControllerKit
+@testable import MetadataRecovery
 
 @Suite struct SecurityRecoveryTests {
     private static let node = Identity(.node, "node-1")

@@ -12,6 +12,7 @@ import Testing
 
 @testable import ControllerCore
 @testable import ControllerRuntime
+@testable import LoadHistory
 
 @Suite struct HeatStoreTests {
     private static func count(_ minute: UInt32, reads: UInt64) -> HeatCount {

@@ -1,6 +1,7 @@
 // Findings about lossy and flapping links between nodes.
 
 import ControllerCore
+import GrayFailures
 import HealthCore
 import KVBase
 import ShardCore

@@ -1,5 +1,6 @@
 // The audit log as a whole, as it is stored, and whether it is as it was written.
 
+import ControllerCore
 import KVBase
 
 public struct AuditTrail: Sendable {

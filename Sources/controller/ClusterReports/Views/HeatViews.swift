@@ -3,6 +3,7 @@
 import AdminAPI
 import ControllerCore
 import KVBase
+import LoadHistory
 import ShardCore
 
 /// The parameters of a requested heat map.

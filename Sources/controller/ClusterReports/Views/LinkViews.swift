@@ -2,6 +2,7 @@
 
 import AdminAPI
 import ControllerCore
+import GrayFailures
 import KVBase
 import ShardCore
 

@@ -10,4 +10,6 @@ func quantity(_ bytes: UInt64) -> String {
 }
 
 /// `1 replica`, `2 replicas`.
-func plural(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
+public func plural(_ count: Int, _ noun: String) -> String {
+    "\(count) \(noun)\(count == 1 ? "" : "s")"
+}

@@ -1,5 +1,6 @@
 // Judges the health of a node with each of its heartbeats.
 
+import GrayFailures
 import KVBase
 import ShardCore
 

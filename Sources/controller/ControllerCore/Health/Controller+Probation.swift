@@ -1,5 +1,6 @@
 // Decides which failures count against a node, and stores and logs its probation.
 
+import GrayFailures
 import KVBase
 import ShardCore
 

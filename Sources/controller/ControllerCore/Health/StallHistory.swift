@@ -3,6 +3,7 @@
 // An idle node writes once a second and can miss a short stall of shared storage, so the absence of a report proves
 // nothing. A stall counts against a disk only if a peer completed a write while it lasted.
 
+import GrayFailures
 import KVBase
 import ShardCore
 

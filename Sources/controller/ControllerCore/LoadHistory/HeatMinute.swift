@@ -1,6 +1,7 @@
 // The load of the current minute, gathered from the reports of nodes and routers.
 
 import KVBase
+import LoadHistory
 import ShardCore
 
 /// The load counted so far in one minute.

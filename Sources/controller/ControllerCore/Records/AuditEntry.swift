@@ -19,7 +19,7 @@ public struct AuditEntry: Hashable, Sendable {
     public static var storePrefix: Bytes { StoreKey.auditPrefix }
 
     /// The length of an entry's hash.
-    static let sealBytes = 32
+    public static let sealBytes = 32
 
     /// Entries are numbered consecutively.
     public var number: UInt64
@@ -130,7 +130,7 @@ public struct AuditHead: Hashable, Sendable {
         }
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(first)
         writer.write(next)
         writer.write(chainHash)
@@ -149,7 +149,7 @@ public struct AuditHead: Hashable, Sendable {
 
 extension MetadataTransaction {
     /// Appends a hashed entry after `head`.
-    mutating func audit(_ entry: AuditEntry, behind head: inout AuditHead) {
+    public mutating func audit(_ entry: AuditEntry, behind head: inout AuditHead) {
         head.next += 1
         head.chainHash = entry.chainHash
         put(StoreKey.audit(entry.number)) { entry.encode(into: &$0) }

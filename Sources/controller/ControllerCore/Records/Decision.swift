@@ -59,7 +59,7 @@ public struct Decision: Hashable, Sendable {
 
     public var fullText: String { check?.appended(to: text) ?? text }
 
-    init(
+    public init(
         number: UInt64, at: UInt64, nodes: [NodeID], group: GroupID, operation: OperationID,
         shard: ShardID = .none, text: String
     ) {
@@ -77,7 +77,7 @@ public struct Decision: Hashable, Sendable {
         kind != .decision || !groups.isEmpty || !table.isEmpty || cause != 0
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(number)
         writer.write(at)
         writer.write(list: nodes) { writer, node in writer.write(node) }

@@ -35,7 +35,7 @@ public struct FormerShard: Hashable, Sendable {
         departure == .copied ? .release(shard, epoch) : .releaseHandedOver(shard, epoch)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(operation)
         writer.write(shard)
         writer.write(table)
@@ -47,7 +47,7 @@ public struct FormerShard: Hashable, Sendable {
         if departure != .copied { writer.write(departure.rawValue) }
     }
 
-    init(
+    public init(
         operation: OperationID, shard: ShardID, table: TableID, range: KeyRange, group: GroupID,
         epoch: Epoch, since: UInt64, bytes: UInt64, departure: Departure = .copied
     ) {

@@ -189,7 +189,7 @@ public struct OperationRecord: Hashable, Sendable {
     public internal(set) var verification: VerificationRecord?
 
     /// The origin and reason of operations that an operator requested.
-    static let operatorOrigin = "operator"
+    public static let operatorOrigin = "operator"
     static let operatorReason = "asked for by the operator"
 
     init(
@@ -220,9 +220,20 @@ public struct OperationRecord: Hashable, Sendable {
         endedAt = 0
     }
 
+    /// Creates an operation that a metadata restore records at `clock`, in milliseconds since 1970.
+    public init(
+        restored id: OperationID, kind: Kind, step: Step, origin: String, reason: String,
+        work: ShardWork? = nil, at clock: UInt64
+    ) {
+        self.init(
+            id: id, kind: kind, step: step, origin: origin, reason: reason,
+            group: work?.source ?? .none, work: work)
+        (startedAt, changedAt) = (clock, clock)
+    }
+
     public var isFinished: Bool { step == .done || step == .cancelled || step == .failed }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(kind.rawValue)
         writer.write(step.rawValue)
@@ -300,7 +311,7 @@ public struct RetiredReplica: Hashable, Sendable {
     /// releases it.
     var end: LogEnd?
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(replica)
         writer.write(node)
@@ -308,7 +319,7 @@ public struct RetiredReplica: Hashable, Sendable {
         end?.encode(into: &writer)
     }
 
-    init(
+    public init(
         group: GroupID, replica: ReplicaID, node: NodeID, reason: String, end: LogEnd? = nil
     ) {
         self.group = group

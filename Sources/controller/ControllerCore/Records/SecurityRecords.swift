@@ -82,7 +82,7 @@ public struct CertificateHolder: Hashable, Sendable {
 
     func isValid(at clock: UInt64) -> Bool { !isRevoked && clock < end }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         identity.encode(into: &writer)
         writer.write(key)
         writer.write(issuedAt)

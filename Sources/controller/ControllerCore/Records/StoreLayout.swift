@@ -47,17 +47,17 @@ import KVBase
 import SecurityCore
 import ShardCore
 
-enum StoreKey {
-    static let cluster = Bytes("controller/cluster".utf8)
-    static let term = Bytes("controller/term".utf8)
+public enum StoreKey {
+    public static let cluster = Bytes("controller/cluster".utf8)
+    public static let term = Bytes("controller/term".utf8)
     static let activeController = Bytes("controller/acting".utf8)
     static let ids = Bytes("controller/ids".utf8)
-    static let restored = Bytes("controller/restored".utf8)
+    public static let restored = Bytes("controller/restored".utf8)
     static let home = Bytes("controller/home".utf8)
     static let repairPause = Bytes("controller/repair-pause".utf8)
 
-    static let auditHead = Bytes("controller/audit".utf8)
-    static let nextOperation = Bytes("controller/operations".utf8)
+    public static let auditHead = Bytes("controller/audit".utf8)
+    public static let nextOperation = Bytes("controller/operations".utf8)
     static let formatVersion = FormatVersionMarker.key
 
     static let nodePrefix = Bytes("node/".utf8)
@@ -69,20 +69,20 @@ enum StoreKey {
     static let operationPrefix = Bytes("operation/".utf8)
     static let retiredPrefix = Bytes("retired/".utf8)
     static let formerPrefix = Bytes("former/".utf8)
-    static let heldPrefix = Bytes("held/".utf8)
-    static let decisionPrefix = Bytes("decision/".utf8)
-    static let settingPrefix = Bytes("setting/".utf8)
-    static let historyPrefix = Bytes("history/".utf8)
+    public static let heldPrefix = Bytes("held/".utf8)
+    public static let decisionPrefix = Bytes("decision/".utf8)
+    public static let settingPrefix = Bytes("setting/".utf8)
+    public static let historyPrefix = Bytes("history/".utf8)
     static let coldPrefix = Bytes("cold/".utf8)
-    static let weightPrefix = Bytes("weight/".utf8)
-    static let maintenancePrefix = Bytes("maintenance/".utf8)
-    static let auditPrefix = Bytes("audit/".utf8)
-    static let security = Bytes("security".utf8)
-    static let tokenPrefix = Bytes("token/".utf8)
-    static let identityPrefix = Bytes("identity/".utf8)
+    public static let weightPrefix = Bytes("weight/".utf8)
+    public static let maintenancePrefix = Bytes("maintenance/".utf8)
+    public static let auditPrefix = Bytes("audit/".utf8)
+    public static let security = Bytes("security".utf8)
+    public static let tokenPrefix = Bytes("token/".utf8)
+    public static let identityPrefix = Bytes("identity/".utf8)
     static let apiTokenPrefix = Bytes("api-token/".utf8)
     static let idempotencyPrefix = Bytes("idempotency/".utf8)
-    static let quotaPrefix = Bytes("quota/".utf8)
+    public static let quotaPrefix = Bytes("quota/".utf8)
     static let probationPrefix = Bytes("probation/".utf8)
     static let stopPrefix = Bytes("stop/".utf8)
     static let zoneWaitPrefix = Bytes("zone-wait/".utf8)
@@ -93,13 +93,13 @@ enum StoreKey {
     static func table(_ id: TableID) -> Bytes { key(tablePrefix, id.rawValue) }
     static func shard(_ id: ShardID) -> Bytes { key(shardPrefix, id.rawValue) }
     static func owners(_ id: ShardID) -> Bytes { key(ownersPrefix, id.rawValue) }
-    static func nomination(_ id: GroupID) -> Bytes { key(nominationPrefix, id.rawValue) }
+    public static func nomination(_ id: GroupID) -> Bytes { key(nominationPrefix, id.rawValue) }
 
-    static func operation(_ id: OperationID) -> Bytes { key(operationPrefix, id.rawValue) }
-    static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
-    static func former(_ id: OperationID) -> Bytes { key(formerPrefix, id.rawValue) }
+    public static func operation(_ id: OperationID) -> Bytes { key(operationPrefix, id.rawValue) }
+    public static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
+    public static func former(_ id: OperationID) -> Bytes { key(formerPrefix, id.rawValue) }
     static func held(_ id: NodeID) -> Bytes { key(heldPrefix, id.rawValue) }
-    static func setting(_ name: String) -> Bytes { settingPrefix + Bytes(name.utf8) }
+    public static func setting(_ name: String) -> Bytes { settingPrefix + Bytes(name.utf8) }
     static func history(_ id: ShardID) -> Bytes { key(historyPrefix, id.rawValue) }
     static func cold(_ upper: ShardID) -> Bytes { key(coldPrefix, upper.rawValue) }
     static func weight(_ id: NodeID) -> Bytes { key(weightPrefix, id.rawValue) }
@@ -108,7 +108,7 @@ enum StoreKey {
     static func stop(_ id: NodeID) -> Bytes { key(stopPrefix, id.rawValue) }
     static func zoneWait(_ id: NodeID) -> Bytes { key(zoneWaitPrefix, id.rawValue) }
     static func router(_ slot: UInt32) -> Bytes { key(routerPrefix, slot) }
-    static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
+    public static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
     static func token(_ number: UInt64) -> Bytes { key(tokenPrefix, number) }
     static func apiToken(_ name: String) -> Bytes { apiTokenPrefix + Bytes(name.utf8) }
@@ -116,12 +116,12 @@ enum StoreKey {
     static func quota(_ subject: QuotaSubject) -> Bytes {
         quotaPrefix + Bytes("\(subject.kind.name)/\(subject.name)".utf8)
     }
-    static func identity(_ identity: Identity) -> Bytes {
+    public static func identity(_ identity: Identity) -> Bytes {
         identityPrefix + Bytes("\(identity.kind.rawValue)/\(identity.name)".utf8)
     }
 
     /// Returns the id at the end of a key.
-    static func number(of key: Bytes) -> UInt32 {
+    public static func number(of key: Bytes) -> UInt32 {
         key.suffix(4).reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
     }
 
@@ -132,14 +132,14 @@ enum StoreKey {
 
 /// The next id of each kind. Ids are never reused: a counter only increases, and is stored together
 /// with the record that uses the id.
-struct IDAllocators: Hashable, Sendable {
-    var node: UInt32 = 1
-    var group: UInt32 = 1
-    var replica: UInt32 = 1
-    var table: UInt32 = 1
-    var shard: UInt32 = 1
+public struct IDAllocators: Hashable, Sendable {
+    public var node: UInt32 = 1
+    public var group: UInt32 = 1
+    public var replica: UInt32 = 1
+    public var table: UInt32 = 1
+    public var shard: UInt32 = 1
 
-    static func take<ID: IntegerIdentity>(_ counter: inout UInt32) -> ID
+    public static func take<ID: IntegerIdentity>(_ counter: inout UInt32) -> ID
     where ID.RawValue == UInt32 {
         precondition(counter < UInt32.max)
         defer { counter += 1 }
@@ -166,13 +166,13 @@ struct IDAllocators: Hashable, Sendable {
 }
 
 /// The stored record of a group, including which of its replicas were created.
-struct GroupRecord: Hashable, Sendable {
-    var group: Group
+public struct GroupRecord: Hashable, Sendable {
+    public var group: Group
     /// Bit i is set once the replica at index i was created. It is never created again, because a
     /// replica that lost its data must not return empty under its old id.
     var createdMask: UInt8
     /// The number of replicas that the group should have. It may have fewer placements.
-    var wanted: UInt8
+    public var wanted: UInt8
     /// In a quorum group, the replicas besides the owners: hint replicas and joining owners.
     var others: [Placement] = []
 
@@ -219,7 +219,8 @@ struct GroupRecord: Hashable, Sendable {
     }
 
     /// - Parameter wanted: defaults to the number of placements.
-    init(group: Group, createdMask: UInt8 = 0, wanted: Int? = nil, others: [Placement] = []) {
+    public init(group: Group, createdMask: UInt8 = 0, wanted: Int? = nil, others: [Placement] = [])
+    {
         self.group = group
         self.others = others
         self.createdMask = createdMask
@@ -247,16 +248,16 @@ struct GroupRecord: Hashable, Sendable {
 }
 
 /// The newest nomination of a group: no later one may reuse its term.
-struct Nomination: Hashable, Sendable {
-    var term: Term
+public struct Nomination: Hashable, Sendable {
+    public var term: Term
     var nominee: ReplicaID
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(term)
         writer.write(nominee)
     }
 
-    init(term: Term, nominee: ReplicaID) {
+    public init(term: Term, nominee: ReplicaID) {
         self.term = term
         self.nominee = nominee
     }
@@ -268,29 +269,29 @@ struct Nomination: Hashable, Sendable {
 }
 
 /// Everything durable, decoded from a snapshot of the store.
-struct DurableState {
-    var cluster: UInt64 = 0
-    var term: Term = .none
+public struct DurableState {
+    public var cluster: UInt64 = 0
+    public var term: Term = .none
     var termRevision: Revision = .none
     var activeController: (holder: String, revision: Revision)?
-    var ids = IDAllocators()
+    public var ids = IDAllocators()
     /// Lost metadata may have issued node ids below this one. `.none` without a restore.
     var issuedBelow = NodeID.none
     /// The time of the last metadata restore in milliseconds since 1970, or 0.
     var restoredAt: UInt64 = 0
-    var nodes: [Node] = []
-    var groups: [GroupRecord] = []
-    var tables: [Table] = []
-    var shards: [Shard] = []
+    public var nodes: [Node] = []
+    public var groups: [GroupRecord] = []
+    public var tables: [Table] = []
+    public var shards: [Shard] = []
     var owners: [OwnerRecord] = []
-    var nominations: [(GroupID, Nomination)] = []
-    var nextOperation: UInt32 = 1
-    var operations: [OperationRecord] = []
-    var retired: [RetiredReplica] = []
+    public var nominations: [(GroupID, Nomination)] = []
+    public var nextOperation: UInt32 = 1
+    public var operations: [OperationRecord] = []
+    public var retired: [RetiredReplica] = []
     var former: [FormerShard] = []
     var held: [NodeID] = []
-    var decisions: [Decision] = []
-    var settings: [(name: String, value: String)] = []
+    public var decisions: [Decision] = []
+    public var settings: [(name: String, value: String)] = []
     var histories: [ShardHistory] = []
     var cold: [ColdBoundary] = []
     var weights: [(NodeID, UInt8)] = []
@@ -304,16 +305,16 @@ struct DurableState {
     var clockMark: ClockCheckpoint?
     var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
-    var formatUpgrade = FormatUpgrade()
-    var security = Security()
-    var apiTokens: [APIToken] = []
+    public var formatUpgrade = FormatUpgrade()
+    public var security = Security()
+    public var apiTokens: [APIToken] = []
     var idempotencyRecords: [IdempotencyRecord] = []
-    var quotas: [Quota] = []
+    public var quotas: [Quota] = []
     var routers: [(slot: UInt32, member: RouterMember)] = []
 
     /// Throws `.newer` if a later release wrote the records, and `.storageFailed`, naming the
     /// record, if one cannot be read.
-    init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {
+    public init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {
         let level = snapshot.records.first { $0.key == StoreKey.formatVersion }
         if let mark = level.flatMap({ try? FormatVersionMarker($0.value) }) {
             _ = try mark.known(in: "the metadata")
@@ -491,7 +492,7 @@ struct DurableState {
 }
 
 extension MetadataTransaction {
-    mutating func put(
+    public mutating func put(
         _ key: Bytes, lease: LeaseID = .none, _ body: (inout ByteWriter) -> Void
     ) {
         var writer = ByteWriter()
@@ -499,14 +500,20 @@ extension MetadataTransaction {
         changes.append(.put(key: key, value: writer.take(), lease: lease))
     }
 
-    mutating func put(_ node: Node) { put(StoreKey.node(node.id)) { node.encode(into: &$0) } }
-    mutating func put(_ record: GroupRecord) {
+    public mutating func put(_ node: Node) {
+        put(StoreKey.node(node.id)) { node.encode(into: &$0) }
+    }
+    public mutating func put(_ record: GroupRecord) {
         put(StoreKey.group(record.group.id)) { record.encode(into: &$0) }
     }
-    mutating func put(_ table: Table) { put(StoreKey.table(table.id)) { table.encode(into: &$0) } }
-    mutating func put(_ shard: Shard) { put(StoreKey.shard(shard.id)) { shard.encode(into: &$0) } }
+    public mutating func put(_ table: Table) {
+        put(StoreKey.table(table.id)) { table.encode(into: &$0) }
+    }
+    public mutating func put(_ shard: Shard) {
+        put(StoreKey.shard(shard.id)) { shard.encode(into: &$0) }
+    }
     mutating func put(_ owners: OwnerRecord) {
         put(StoreKey.owners(owners.shard)) { owners.encode(into: &$0) }
     }
-    mutating func put(_ ids: IDAllocators) { put(StoreKey.ids) { ids.encode(into: &$0) } }
+    public mutating func put(_ ids: IDAllocators) { put(StoreKey.ids) { ids.encode(into: &$0) } }
 }

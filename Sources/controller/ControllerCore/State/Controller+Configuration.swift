@@ -1,6 +1,7 @@
 // Changing settings at run time.
 
 import KVBase
+import SettingsCore
 import ShardCore
 
 extension Controller {

@@ -1,5 +1,6 @@
 // What operators change about nodes: their weight, whether they are spares, and forgetting them.
 
+import GrayFailures
 import KVBase
 import ShardCore
 

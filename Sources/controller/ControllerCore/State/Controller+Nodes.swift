@@ -1,5 +1,6 @@
 // What nodes report, and what their silence means.
 
+import GrayFailures
 import KVBase
 import ShardCore
 

@@ -242,8 +242,8 @@ public struct FormatUpgrade: Hashable, Sendable {
 
     /// These keys are among the settings, where controllers of the first release ignore unknown
     /// keys. Such a controller may become active during the upgrade.
-    static let sinceKey = Bytes("setting/upgrade.since".utf8)
-    static let closingKey = Bytes("setting/upgrade.closing".utf8)
+    public static let sinceKey = Bytes("setting/upgrade.since".utf8)
+    public static let closingKey = Bytes("setting/upgrade.closing".utf8)
 
     /// Reads the state from a copy of the metadata.
     public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
@@ -275,7 +275,7 @@ public struct FormatUpgrade: Hashable, Sendable {
     }
 
     /// Returns the changes that turn the stored state into `next`. `version` is this program's.
-    func changes(to next: FormatUpgrade, version: String) -> [MetadataChange] {
+    public func changes(to next: FormatUpgrade, version: String) -> [MetadataChange] {
         func change(_ key: Bytes, _ text: String?) -> MetadataChange {
             guard let text else { return .delete(key: key) }
             return .put(key: key, value: Bytes(text.utf8), lease: .none)

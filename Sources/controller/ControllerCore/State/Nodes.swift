@@ -322,3 +322,12 @@ public struct Nodes: RecordOwner, Sendable {
         update(id) { $0.pledges += change }
     }
 }
+
+extension Node {
+    /// Creates a placeholder for a node that a metadata restore knows only from this placement.
+    public init(unknown placement: Placement) {
+        self.init(
+            id: placement.node, name: Controller.unknownNode(placement.node), rpcAddress: "",
+            adminAddress: "", zone: "", isSpare: false, diskCount: placement.disk + 1)
+    }
+}

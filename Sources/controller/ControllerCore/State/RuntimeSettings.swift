@@ -61,7 +61,7 @@ public struct SettingStatus: Hashable, Sendable {
 }
 
 /// In the order in which operators see them.
-enum RuntimeSetting: Int, CaseIterable, Sendable {
+public enum RuntimeSetting: Int, CaseIterable, Sendable {
     case repair, splitHot, splitLarge, mergeCold, rebalance, repairAfter, repairGrace,
         repairLostMax, repairPauseMax,
         replacementsMax, replicasMin, lagAfter, lagEntries, groupsEmptyAfter,
@@ -89,10 +89,12 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
 
     static let names = allCases.map(\.name).joined(separator: ", ")
 
-    static func named(_ name: String) -> RuntimeSetting? { allCases.first { $0.name == name } }
+    public static func named(_ name: String) -> RuntimeSetting? {
+        allCases.first { $0.name == name }
+    }
 
     /// The name that operators use.
-    var name: String {
+    public var name: String {
         switch self {
         case .repair: "repair"
         case .splitHot: "split.hot"

@@ -4,6 +4,7 @@ import Checksum
 import ControllerCore
 import Glibc
 import KVBase
+import LoadHistory
 import ReplicatedLog
 
 /// The layout is an 8-byte magic that ends in the format version, the 8-byte cluster ID, the records, and a 4-byte

@@ -6,6 +6,7 @@ import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
+import LoadHistory
 import Synchronization
 import SystemdSupport
 import Threads

@@ -2,6 +2,7 @@ import AdminAPI
 import ClusterReports
 import ControllerCore
 import KVBase
+import LoadHistory
 import OperatorClient
 import ShardCore
 

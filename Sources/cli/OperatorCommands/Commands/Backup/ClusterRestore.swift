@@ -5,6 +5,7 @@ import BackupCore
 import ControllerCore
 import KVBase
 import MetadataBackup
+import MetadataRecovery
 import OperatorClient
 import Quantities
 import RESP

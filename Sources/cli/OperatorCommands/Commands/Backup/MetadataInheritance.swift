@@ -4,6 +4,7 @@ import AdminAPI
 import BackupCore
 import ControllerCore
 import KVBase
+import MetadataRecovery
 import OperatorClient
 import SecurityCore
 import ShardCore

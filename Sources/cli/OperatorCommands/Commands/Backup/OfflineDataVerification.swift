@@ -6,6 +6,7 @@ import ControllerCore
 import DataBackup
 import KVBase
 import MetadataBackup
+import MetadataRecovery
 import ObjectStore
 import OperatorClient
 import Quantities

@@ -11,6 +11,7 @@ import Glibc
 import KVBase
 import MetadataBackup
 import MetadataCore
+import MetadataRecovery
 import MetadataStore
 import OperatorClient
 import Quantities

@@ -8,6 +8,7 @@ import Glibc
 import KVBase
 import MetadataBackup
 import MetadataCore
+import MetadataRecovery
 import MetadataStore
 import OperatorClient
 import ReplicationCore
