@@ -17,7 +17,7 @@ public struct InheritedMetadata: Sendable {
     public var tables: [Table]
     public var nextTable: TableID
 
-    /// Throws the same errors as `DurableState.init`.
+    /// Reads the records of the lost cluster. Throws the same errors as `DurableState.init`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
         let state = try DurableState(MetadataSnapshot(revision: .none, records: records))
         cluster = hex(state.cluster)

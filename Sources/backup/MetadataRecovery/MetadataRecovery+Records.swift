@@ -73,8 +73,8 @@ extension MetadataRecovery {
             security: security)
     }
 
-    /// Nodes do not know the data backup's retention. With the default, the first controller would
-    /// immediately delete older backups.
+    /// Sets the longest retention for the data backup. Nodes do not know the former one, and with
+    /// the default the first controller would immediately delete older backups.
     mutating func keepDataBackup() {
         guard formatVersion >= .dataBackup else { return }
         let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
@@ -85,7 +85,7 @@ extension MetadataRecovery {
                 + "kvctl config set \(name) TIME")
     }
 
-    /// The older state may predate a format upgrade.
+    /// The highest format version in the older state or on any node, because the older state may predate an upgrade.
     private var formatVersion: FormatVersion {
         inventories.compactMap { FormatVersion(rawValue: $0.formatVersion) }.reduce(
             base.formatUpgrade.formatVersion
@@ -94,7 +94,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Keeps what only operators and rules know, except for an upgrade that was in progress.
+    /// Whether a record of the older state is carried over: what only operators and rules know,
+    /// except for an upgrade that was in progress.
     private func isKept(_ record: MetadataRecord) -> Bool {
         let key = record.key
         if [FormatUpgrade.sinceKey, FormatUpgrade.closingKey].contains(key) { return false }

@@ -148,7 +148,7 @@ extension MetadataRecovery {
         }
     }
 
-    /// No group holds these keys, so the map shows them where they were, and requests fail.
+    /// Covers keys that no group holds with placeholder shards, where they were if possible. Requests for them fail.
     private mutating func fill(_ hole: KeyRange, _ table: Table, _ stored: [Shard]) {
         let start = KeyText.bound(hole.start, of: table.partitioning)
         let end = hole.end.map { KeyText.bound($0, of: table.partitioning) }

@@ -24,7 +24,7 @@ public struct RecoveredMetadata: Sendable {
     public var cluster: UInt64
     /// The revision of every record, which is above all revisions of the older state.
     public var revision: Revision
-    /// In order of key.
+    /// The rebuilt records, in order of key.
     public var records: [MetadataRecord]
     public var controllerTerm: Term
     public var findings: [Finding]
@@ -36,7 +36,7 @@ public struct RecoveredMetadata: Sendable {
     public var shards: Int
     /// The number of shard moves that resume.
     public var moves: Int
-    /// Nil if security was never enabled.
+    /// The recovered security state, or nil if security was never enabled.
     public var security: SecurityState?
 
     public mutating func record(_ kind: String, _ texts: [String]) {
@@ -49,7 +49,7 @@ public struct MetadataRecovery {
     public struct Request: Sendable {
         /// The caller's name, such as `alice@host`.
         public var caller: String
-        /// `restore` or `recover`.
+        /// The command: `restore` or `recover`.
         public var verb: String
         /// The arguments as JSON.
         public var arguments: String
@@ -69,7 +69,8 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Added to the highest known id. It exceeds the number that can have been issued unseen.
+    /// These amounts are added to the highest known IDs, term and revision. They exceed what can
+    /// have been issued unseen.
     static let idJump: UInt32 = 1_000_000
     static let shardJump: UInt32 = 4_000_000
     static let termJump: UInt64 = 1_000_000
@@ -128,15 +129,15 @@ public struct MetadataRecovery {
     var released: [NodeID] = []
     var former: [FormerShard] = []
     var retired = SortedRecords<ReplicaID, RetiredReplica>()
-    /// Nil if security was never enabled.
+    /// The recovered security state, or nil if security was never enabled.
     var security: SecurityState?
     /// The holders whose certificates were revoked after the older state.
     var revoked: [CertificateHolder] = []
     var ids: IDAllocators
     var nextOperation: UInt32
 
-    /// `older` is the records of a backup, or empty, and `revision` is above all of them.
-    /// `inventories` has one inventory per node. `origin` says where the older state came from.
+    /// Rebuilds the metadata. `older` is the records of a backup, or empty, and `revision` is above all of
+    /// them. `inventories` has one inventory per node. `origin` says where the older state came from.
     ///
     /// Throws if the older state is unreadable, or if the cluster cannot be identified.
     public static func recover(
@@ -242,8 +243,8 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Nodes do not report who owns the shards of quorum tables, and the older state may name
-    /// replicas that were replaced since. Returns the groups of such tables.
+    /// Returns the groups of quorum tables, which are not recovered. Nodes do not report who owns
+    /// their shards, and the older state may name replicas that were replaced since.
     private mutating func leaveOutUnled() -> Set<GroupID> {
         let tables = base.tables + (book?.tables ?? [])
         let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()
@@ -350,7 +351,7 @@ public struct MetadataRecovery {
         }
         for inventory in inventories where inventory.node.id != .none {
             var node = inventory.node
-            // Operators change it, nodes do not know.
+            // Only operators change this flag, so a node's own value may be outdated.
             if let known = nodes[node.id] {
                 node.isSpare = known.isSpare
             } else {

@@ -22,7 +22,7 @@ public struct MetadataSummary: Hashable, Sendable {
     public var openOperations: Int
     public var tables: [TableLine]
 
-    /// Throws the same errors as `DurableState.init`.
+    /// Summarizes the records. Throws the same errors as `DurableState.init`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
         let state = try DurableState(MetadataSnapshot(revision: .none, records: records))
         cluster = hex(state.cluster)

@@ -23,10 +23,10 @@ public struct Balancer: Sendable {
     private var searches = SearchPacer()
     private var diagnoses = SearchPacer()
 
-    /// Busiest first.
+    /// The nodes that stay overloaded, busiest first.
     public private(set) var overloads: [Overload] = []
 
-    /// In order of ids.
+    /// The smoothed load of each node, in order of ID.
     public var nodeLoads: [NodeLoad] { layout.nodes.indices.map(layout.load) }
     /// The load of the busiest node in thousandths of the mean. It is 1,000 in an idle cluster.
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
@@ -34,17 +34,17 @@ public struct Balancer: Sendable {
     public var changes: ChangeHistory { detector.history }
     /// Bytes of the hourly budget that are in use.
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
-    /// A round can stay open after its verdict.
+    /// Whether a round of balancing is open. It can stay open after its verdict.
     public var isRoundOpen: Bool { round != nil }
     /// Whether a round has steps that have not finished.
     public var isActive: Bool { round?.phase == .acting }
     public var isTakingSteps: Bool { isActive && !layout.policy.hasPausedStep }
-    /// Empty unless `split.rate` is set.
+    /// The groups that have been above `split.rate` for `split.sustain`. It is empty unless `split.rate` is set.
     public var hotGroups: [HotGroup] { groupRate.hotGroups(in: layout) }
     /// The groups above `split.rate`, including those not above it long enough to be hot.
     public var groupsAboveRate: [GroupID] { groupRate.groupsAboveLimit }
 
-    /// `firstCheckID` must exceed the ids of earlier controllers: the wall clock in milliseconds does.
+    /// `firstCheckID` must exceed the check IDs of earlier controllers, as the wall clock in milliseconds does.
     public init(firstCheckID: UInt64) { nextCheckID = firstCheckID }
 
     /// Counts a copy of an earlier controller, which ended `age` ago, towards the budget.
@@ -52,13 +52,14 @@ public struct Balancer: Sendable {
         budget.charge(bytes, age: age, now: now)
     }
 
-    /// Call once a second, and also when a step has ended, so that the next starts without a pause.
+    /// Updates the load estimates and the running steps. Call this once a second, and also when a
+    /// step has ended, so that the next starts without a pause.
     public mutating func observe(_ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant) {
         collectOutcomes(snapshot, shards, now: now)
         estimate(snapshot, shards, now: now)
     }
 
-    /// Call every few seconds.
+    /// Updates the estimates of disk space. Call this every few seconds.
     public mutating func observe(_ report: SpaceReport, now: Instant) {
         disks.observe(report, now: now)
     }
@@ -75,16 +76,16 @@ public struct Balancer: Sendable {
         return output
     }
 
-    /// The step could not be started. The balancer plans without it for a while.
+    /// Records that the step could not be started. The balancer plans without it for a while.
     public mutating func refused(_ step: BalanceStep, reason: String, now: Instant) {
         running.cancel(step)
         refusals.add(step, reason: reason, now: now)
     }
 
-    /// The group was left above `split.rate`.
+    /// Records why a group was left above `split.rate`.
     public mutating func recordHotGroup(_ impasse: Impasse) { groupRate.record(impasse) }
 
-    /// An operation has split a shard of the group, or taken one from it.
+    /// Records that an operation has split a shard of the group, or moved one out of it.
     public mutating func recordChangedShards(in group: GroupID, now: Instant) {
         groupRate.recordChangedShards(in: group, now: now)
     }
@@ -99,7 +100,8 @@ public struct Balancer: Sendable {
     /// A planner that uses the smoothed loads.
     public var planner: Planner { planner(over: layout, groupRate) }
 
-    /// For an operator's request, over the loads as last reported. Moving averages would lag behind its earlier steps.
+    /// Returns a planner for an operator's request. It uses the loads as last reported, because
+    /// moving averages would lag behind the request's earlier steps.
     public func planner(onRequest snapshot: LoadSnapshot) -> Planner {
         var reported = LoadEstimates()
         reported.observe(snapshot.nodes)
@@ -234,7 +236,8 @@ public struct Balancer: Sendable {
         }
     }
 
-    /// Limits the copies of a round for `nodes` to what scarcity justifies.
+    /// Returns the layout from which a round for `nodes` starts, and the level below which it need
+    /// not relieve them. Data is copied only as far as their shortage of CPU justifies.
     private func startingLayout(
         _ urgency: Urgency, for nodes: [Int], _ policy: BalancePolicy, now: Instant
     )

@@ -29,7 +29,7 @@ extension Goal {
 
 public struct Planner: Sendable {
     private var layout: Layout
-    /// In order of priority.
+    /// The goals, in order of priority.
     private let goals: [any Goal]
 
     init(_ layout: Layout, goals: [any Goal]) {
@@ -57,7 +57,7 @@ public struct Planner: Sendable {
         objection(to: change, of: goals[...])
     }
 
-    /// Continues as if the step were done.
+    /// Changes the planner's layout as if the step were done.
     public mutating func assume(_ step: GoalStep) {
         var actions = [step.action]
         if case .moveReplica(let id, let from, let to) = step.action {
@@ -76,7 +76,7 @@ public struct Planner: Sendable {
         }
     }
 
-    /// What the earlier goals leave to this one.
+    /// Returns the layout for a goal, without the resources that earlier goals withhold.
     func layout(for name: GoalName) -> Layout {
         goals.prefix { $0.name != name }.reduce(into: layout) { $1.restrict(&$0) }
     }

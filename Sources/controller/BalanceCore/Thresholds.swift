@@ -15,9 +15,9 @@ public enum Thresholds {
     /// A split must gain this share of the node's level, and a replica move twice as much.
     static let stepGain = 15
 
-    /// In microseconds per second: a node with a lower level is never relieved.
+    /// A node whose level is below this many CPU microseconds per second is never relieved.
     static let lightCost = 2_000
-    /// In microseconds per second: from this level on, an operator's rebalance copies data.
+    /// An operator's rebalance copies data for a node whose level reaches this many CPU microseconds per second.
     static let requestedCost = 10_000
     /// Copies spread a load no thinner than this share of the load that makes a node busy.
     static let thin = 150
@@ -25,7 +25,7 @@ public enum Thresholds {
     static let moderateCPU = 700
     /// From this share of `busyRate` on, data is copied after `rebalanceSustain`.
     static let moderateRate = 500
-    /// A node counts as above a utilization threshold until it falls to this share of it.
+    /// A node counts as above a utilization threshold until it falls to this share of the threshold.
     static let release = 900
     /// A node that uses this share of its CPU is overloaded, even if all others are too.
     public static let saturatedCPU = 850

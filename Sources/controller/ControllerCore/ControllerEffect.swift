@@ -5,7 +5,7 @@ import SecurityCore
 import ShardCore
 
 public enum ControllerEffect: Hashable, Sendable {
-    /// Make this durable and answer `.stored` or `.storeFailed` with the ticket.
+    /// Commits the transaction. The runtime responds with `.stored` or `.storeFailed` and the same ticket.
     case store(MetadataTransaction, StoreTicket)
     /// This controller is active from now on, in this term.
     case active(Term)
@@ -13,38 +13,39 @@ public enum ControllerEffect: Hashable, Sendable {
     case standBy(holder: String)
     /// This controller must stop being active and start over.
     case resign(DatabaseError)
-    /// Answers a registration.
+    /// Accepts the registration of the node on this connection.
     case admit(ConnectionID, NodeAdmission)
     /// Send this error and close the connection.
     case reject(ConnectionID, DatabaseError)
-    /// Commands to the node on this connection; may be none, as the answer to a heartbeat.
+    /// Sends commands to the node on this connection. The list may be empty in the response to a heartbeat.
     case send(ConnectionID, NodeCommands)
     /// Send the update to every subscriber of the cluster map.
     case publish(MapUpdate)
-    /// The answer to a table request; nil is success.
+    /// Responds to a table request, with nil for success.
     case response(RequestID, DatabaseError?)
-    /// The answer to `TableRequest.number`.
+    /// Responds to `TableRequest.number`.
     case number(RequestID, NodeID)
-    /// The answer to an operation request: the operation that is stored and under way.
+    /// Responds to an operation request, with the ID of the stored operation or the refusal.
     case operationResponse(RequestID, Result<OperationID, DatabaseError>)
-    /// Store everything, and a snapshot of it, in the backup of the metadata; `.backupEnded` follows.
+    /// Writes the outstanding changes and a snapshot to the metadata backup. The runtime responds with `.backupEnded`.
     case backUp(OperationID)
-    /// Read every object of the backup; `.backupEnded` follows.
+    /// Reads every object of the metadata backup. The runtime responds with `.backupEnded`.
     case verifyBackup(OperationID)
-    /// Everything is in the backup of the data: store a catalogue of it; `.backupEnded` follows.
+    /// Stores a catalogue in the data backup, which now has all earlier writes. The runtime
+    /// responds with `.backupEnded`.
     case storeCatalogue(OperationID)
-    /// Read every object of the backup of the data; `.backupEnded` follows.
+    /// Reads every object of the data backup. The runtime responds with `.backupEnded`.
     case verifyData(OperationID)
     case verifyNoMore(OperationID)
     /// Announce the cluster format version again, whether a newer one is being finalized, and `copy.rate`.
     case formatVersions
     /// Send the cluster's new security state to every daemon.
     case security(SecurityState)
-    /// The certificate to sign, or nil if the request was for another security change.
+    /// Responds to a security request, with the certificate to sign or nil if none was requested.
     case securityResponse(RequestID, Result<CertificateGrant?, DatabaseError>)
     /// The load of the current minute so far, for the load history. Emitted four times a minute.
     case heat(HeatCount)
-    /// For the log: what was decided and on which grounds.
+    /// Writes a decision and its reason to the process's log.
     case decided(String)
 }
 

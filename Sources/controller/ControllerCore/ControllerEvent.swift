@@ -30,7 +30,7 @@ public struct StoreTicket: Hashable, Comparable, Sendable {
 }
 
 public enum ControllerEvent: Sendable {
-    /// Take the controller term. The first event, once.
+    /// Starts a new controller term. This must be the first event, and is sent once.
     case start
     /// Time passed: call at least every 25 ms.
     case tick
@@ -44,9 +44,9 @@ public enum ControllerEvent: Sendable {
     case register(ConnectionID, NodeRegistration)
     case heartbeat(ConnectionID, NodeHeartbeat)
     case outcomes(ConnectionID, [CommandOutcome])
-    /// The node on this connection was refused or reset by `node`.
+    /// `node` has refused or reset a connection from the node that reports this.
     case unreachable(ConnectionID, node: NodeID)
-    /// What a router's clients have asked for in the last seconds.
+    /// A router reports the load that its clients caused in the last few seconds.
     case clientHeat([ClientHeat])
     /// The node shuts down cleanly. `connectionClosed` follows.
     case nodeStops(ConnectionID)
@@ -55,12 +55,13 @@ public enum ControllerEvent: Sendable {
     case operationRequest(RequestID, OperationRequest)
     /// A router reports tables that transactions have used together.
     case transactionLinks([TransactionLink])
-    /// What `.backUp`, `.verifyBackup`, `.storeCatalogue` or `.verifyData` asked for has ended: what was written or read, or what is wrong.
+    /// A job that `.backUp`, `.verifyBackup`, `.storeCatalogue` or `.verifyData` started has ended,
+    /// with a summary or an error.
     case backupEnded(OperationID, Result<String, DatabaseError>)
     /// Asks all groups to log a watermark, so that the data backup soon covers the present.
     case markLogs
     case restoreSource(RestoreSources.Event)
-    /// The holes that the latest check of the data backup found. Sent every few minutes.
+    /// The gaps that the latest check of the data backup found. The runtime sends this every few minutes.
     case backupHoles([BackupHole])
     /// An audit entry, built on the current `auditHead`, to store before subsequent events.
     case audit(AuditEntry)
@@ -68,20 +69,20 @@ public enum ControllerEvent: Sendable {
     case commanded(UInt64)
     /// All current findings. Sent every few seconds.
     case findings([ObservedFinding])
-    /// What Alertmanager has sent.
+    /// Alertmanager has sent these alerts.
     case alerts([Alert])
     /// The controllers and routers, and the format versions that they support. Sent once a second.
     case daemons([FormatUpgrade.Daemon])
     case routers(RouterEvent)
-    /// The wall clock in milliseconds since 1970, for records that operators read. Once a second.
+    /// The wall clock in milliseconds since 1970, for records that operators read. The runtime sends it once a second.
     case clock(UInt64)
-    /// This event and the next are answered by `.securityResponse`.
+    /// The controller responds to this event and to `securityRequest` with `.securityResponse`.
     case certificateRequest(RequestID, CertificateRequest)
     case securityRequest(RequestID, SecurityRequest)
     /// The security status of all daemons. Sent twice a second.
     case securityMembers([SecurityMember])
-    /// A state that daemons already use but the metadata lacks. Its number is 1 in a cluster that
-    /// was founded with it.
+    /// Daemons already use this security state, but the metadata lacks it. Its number is 1 in a
+    /// cluster that was created with it.
     case foundSecurity(SecurityState)
     /// The connections whose wall clock is too far ahead of this controller's. Sent twice a second.
     case clocksAhead([ConnectionID])

@@ -9,7 +9,7 @@ public struct ControllerSettings: Hashable, Sendable {
     public var version = ""
     /// The number of groups formed initially, and for each further kind of group a table needs.
     public var groupsInitial = 2
-    /// Replicas of a group when a table does not say. 1, 3 or 5.
+    /// The number of replicas of a table that does not specify it: 1, 3 or 5.
     public var replicasDefault = 3
     /// A node not heard for this long is suspect; its leaders are replaced.
     public var nodeSuspectAfter: Nanoseconds = .milliseconds(600)
@@ -40,16 +40,16 @@ public struct ControllerSettings: Hashable, Sendable {
     public var repairGrace: Nanoseconds = .seconds(300)
     /// The most replacements that repair runs at a time.
     public var replacementsMax = 4
-    /// The most groups for which repair seeks a node per second. Each search scans the shards.
+    /// The most groups per second for which repair searches a target node. Each search scans the shards.
     public var repairLooksMax = 16
     /// A new replica that receives nothing for this long is given up.
     public var stallTimeout: Nanoseconds = .seconds(30)
 
     /// Whether a move between groups on the same disks may change only ownership. Otherwise, all moves copy.
     public var allowsHandovers = true
-    /// Moves of shards that a group takes part in at a time, as source or target.
+    /// The most concurrent shard moves of one group, as source or target.
     public var movesPerGroupMax = 1
-    /// Moves of shards under way at a time.
+    /// The most concurrent shard moves in the cluster.
     public var movesMax = 4
     /// How long a group keeps its copy of a shard that has moved away.
     public var releaseAfter: Nanoseconds = .seconds(60)
@@ -57,39 +57,39 @@ public struct ControllerSettings: Hashable, Sendable {
     public var upgradeAfter: Nanoseconds = .seconds(86_400)
     /// The most pending proposals. The oldest is dropped first.
     public var proposalsMax = 100
-    /// Live spares that no new group takes.
+    /// The number of live spares that are not used for new groups.
     public var sparesReserved = 1
     /// A shard with fewer requests per second is halved by its bytes, not by its load.
     public var splitLoadMin: UInt64 = 50
     /// A target that does not report its copy progress is presumed ready after this time.
     public var copySilence: Nanoseconds = .seconds(2)
-    /// Digests of a small shard that are still missing after this are asked for again; then after twice as long, and
-    /// so on.
+    /// How long to wait for the digests of a small shard before requesting them again. Each further
+    /// wait is twice as long.
     public var digestPatience: Nanoseconds = .seconds(3)
 
-    /// Nodes are awaited for this long after the first one came, so that groups can spread.
+    /// How long after the first node registers the initial groups are formed, so that they can spread over later nodes.
     public var formationDelay: Nanoseconds = .seconds(2)
-    /// Formation starts earlier when enough nodes are there and none came for this long.
+    /// The initial groups are formed earlier if there are enough nodes, and none has registered for this long.
     public var formationQuiet: Nanoseconds = .milliseconds(500)
-    /// A heartbeat is due this long after the one before; a peer's report that a node is unreachable
-    /// counts when it is overdue.
+    /// The longest expected time between heartbeats. A peer's report that a node is unreachable
+    /// counts only once its heartbeat is overdue.
     public var heartbeatDue: Nanoseconds = .milliseconds(200)
-    /// Nominated again when the nominee did not lead by then.
+    /// How long a nominated replica has to become leader before the controller nominates again.
     public var nominationTimeout: Nanoseconds = .milliseconds(400)
     /// A replica with more entries left to apply is nominated only when no other can be.
     public var unappliedMax: UInt64 = 1_000
     /// A group that loses its leader without a failure, as in a transfer or its own election, is
     /// left alone for this long.
     public var leaderlessGrace: Nanoseconds = .milliseconds(400)
-    /// After taking over, nodes have this long to come back before their leaders count as gone.
+    /// After a controller failover, nodes have this long to reconnect before their leaders are replaced.
     public var takeOverGrace: Nanoseconds = .seconds(2)
     /// A command without outcome is repeated after this.
     public var commandTimeout: Nanoseconds = .seconds(1)
     /// A refused command is repeated after this.
     public var commandRetryDelay: Nanoseconds = .milliseconds(50)
-    /// Shard commands under way per group.
+    /// The most shard commands in flight per group.
     public var shardCommandsMax = 64
-    /// A table request is answered `.unavailable` after this; its procedure goes on.
+    /// A table request fails with `.unavailable` after this time, although the creation or drop continues.
     public var requestDeadline: Nanoseconds = .seconds(10)
     /// Leaders are moved for balance only after this long without a change of leaders or nodes.
     public var rebalanceAfter: Nanoseconds = .seconds(10)
@@ -97,9 +97,9 @@ public struct ControllerSettings: Hashable, Sendable {
     public var rebalanceInterval: Nanoseconds = .seconds(1)
     /// The most tables in the cluster, including those being created or dropped.
     public var tablesMax = Limits.tablesMax
-    /// Total bytes of a new table's split points.
+    /// The limit on the total size of a new table's split points.
     public var splitBytesMax = Limits.splitBytesMax
-    /// Most bytes of a record, where the metadata store has a bound of its own.
+    /// The size limit of one metadata record, if the metadata store has one.
     public var recordBytesMax = Int.max
     /// The most changes in one transaction that deletes the records of a dropped table.
     public var deletionsMax = 8_192
@@ -108,7 +108,7 @@ public struct ControllerSettings: Hashable, Sendable {
     public var dropPatience: Nanoseconds = .seconds(3)
     /// The most table requests that may be pending.
     public var requestsWaitingMax = 10_000
-    /// Entries of the audit log that are kept: 5,000 commands.
+    /// The number of audit log entries that are kept. Each command leaves two.
     public var auditEntriesMax: UInt64 = 10_000
 
     public init(name: String) { self.name = name }

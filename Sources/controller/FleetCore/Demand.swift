@@ -9,7 +9,7 @@ struct Growth: Hashable, Sendable {
     static let none: UInt64 = 1_000
 
     var all = Self.none
-    /// For look-up only.
+    /// The factors of single tables, which override `all`. Its iteration order is never used.
     var tables: [TableID: UInt64] = [:]
 
     func of(_ amount: UInt64, in table: TableID) -> UInt64 {
@@ -18,16 +18,17 @@ struct Growth: Hashable, Sendable {
     }
 }
 
-/// A weight within a shard, and how it is spread over its keys.
+/// An amount of requests or bytes in a shard, and how it is spread over the shard's keys.
 struct Weight: Sendable {
     var amount: UInt64 = 0
-    /// If this is empty and `isKnown` is set, the weight is spread evenly between the bounds.
+    /// The distribution over the keys. If it is empty and `isKnown` is set, the weight is spread
+    /// evenly between the bounds.
     var spread = KeySpread()
     var isKnown = false
 
     init() {}
 
-    /// `middle` is a key that halves the weight.
+    /// Creates a weight. `middle` is a key that halves it, and is used if `spread` is empty.
     init(_ amount: UInt64, _ spread: KeySpread, middle: Bytes?) {
         self.amount = amount
         self.spread = spread
@@ -97,13 +98,13 @@ struct Weight: Sendable {
     }
 }
 
-/// What clients ask of a shard, and what they store there.
+/// The simulated requests to a shard, and the data that it stores.
 struct ShardDemand: Sendable {
     var table: TableID
     /// The requests per second. `reads` is the share of reads, in thousandths.
     var requests = Weight()
     var reads: UInt64 = 0
-    /// Distributed over the keys as `requests` is.
+    /// The CPU cost of the requests, which is distributed over the keys as they are.
     var cost = LoadCost.zero
     /// The key with the largest share of the requests, and that share in percent, or 0.
     var hottest: Bytes = []

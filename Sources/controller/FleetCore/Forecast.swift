@@ -8,7 +8,7 @@ public struct Forecast: Hashable, Sendable, Codable {
     public struct Figures: Hashable, Sendable, Codable {
         public var replicas: Int
         public var leaders: Int
-        /// Requests per second to what it leads.
+        /// The requests per second to the groups that the node leads.
         public var operations: UInt64
         /// The size of the records in its replicas.
         public var bytes: UInt64
@@ -18,11 +18,11 @@ public struct Forecast: Hashable, Sendable, Codable {
 
     public struct Node: Hashable, Sendable, Codable {
         public var name: String
-        /// `lost`, `added`, `full`, or else as `kvctl node list` has it.
+        /// The node's state at the end: `lost`, `added`, `full`, or else as `kvctl node list` shows it.
         public var state: String
-        /// Nil for a node that the forecast adds.
+        /// The node's figures at the start, or nil if the forecast adds it.
         public var before: Figures?
-        /// Nil for a node that the forecast loses.
+        /// The node's figures at the end, or nil if the forecast loses it.
         public var after: Figures?
     }
 
@@ -45,7 +45,7 @@ public struct Forecast: Hashable, Sendable, Codable {
         public var lasts: UInt64?
     }
 
-    /// What would stop groups if it failed next.
+    /// A failure of nodes or of a zone that would make groups unavailable if it happened next.
     public struct Danger: Hashable, Sendable, Codable {
         /// The zone that fails, or nil if the listed nodes fail together.
         public var zone: String?
@@ -88,7 +88,7 @@ public struct Forecast: Hashable, Sendable, Codable {
 }
 
 extension Forecast.Advice {
-    /// `kvctl split orders --shard 3 --at k --to new`, for a shell.
+    /// The advice as a shell command, such as `kvctl split orders --shard 3 --at k --to new`.
     public var commandLine: String {
         func flag(_ name: String, _ value: String?) -> [String] { value.map { [name, $0] } ?? [] }
         return switch verb {

@@ -36,7 +36,8 @@ extension Forecaster {
 
     // MARK: Events
 
-    /// Selects by number, because a fast clock may have dated real decisions after simulated ones.
+    /// Returns the decisions that the simulation made. They are selected by number, because a fast
+    /// clock may have dated real decisions after simulated ones.
     func decisions(since start: Start) -> [Decision] {
         fleet.controller.storedDecisions.filter { $0.number > start.decision }
     }

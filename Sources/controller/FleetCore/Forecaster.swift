@@ -9,20 +9,21 @@ public struct Forecaster {
     private static let stepsMax = 4_000_000
     public static let secondsMax: UInt64 = 5 * 366 * 86_400
     /// Without a requested duration, a forecast ends after this long without events, or longer if
-    /// rules wait longer. The next value is its overall limit.
+    /// rules wait longer. `openEnd` is its overall limit.
     private static let quietMin = Nanoseconds.seconds(900)
     private static let openEnd = Nanoseconds.seconds(86_400)
-    /// A step is at most a twentieth of the time since the last event, which bounds timing errors.
+    /// A time step is at most the time since the last event divided by this, which bounds timing errors.
     private static let precision: UInt64 = 20
-    /// The longest step, since rules forget what they have not observed for longer.
+    /// The longest time step, since rules forget what they have not observed for longer.
     private static let pauseMax = Nanoseconds.seconds(900)
     /// Gradual growth is applied in this many steps.
     private static let growthSteps: UInt64 = 100
     /// The copy rate in bytes per second if none was timed, which is that of a copy under load.
     private static let paceUnknown: UInt64 = 24 << 20
-    /// The lowest copy rates. A copy that seemed slower just had little to copy.
+    /// The lowest copy rates in bytes per second. A copy that seemed slower just had little to copy.
     private static let paceMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
-    /// From the death of a leader until the next one serves, measured with leases that were not brief: the worse case.
+    /// The time from the death of a leader until the next one serves, as measured with long leases,
+    /// which is the worse case.
     private static let election = Nanoseconds.milliseconds(235)
     /// The time until another controller becomes active.
     private static let takeOver = Nanoseconds.milliseconds(400)
@@ -44,8 +45,8 @@ public struct Forecaster {
     private var happenedAt = Instant.origin
     private var happenings: [UInt64] = []
 
-    /// Throws `.invalidRequest` or `.refused` if the question does not fit the cluster, and
-    /// `.newer` if a later release wrote its metadata.
+    /// Computes the forecast. Throws `.invalidRequest` or `.refused` if the question does not fit
+    /// the cluster, and `.newer` if a later release wrote its metadata.
     public static func response(
         _ question: Question, about copy: ClusterCopy, _ controllers: ControllerCensus
     ) throws(DatabaseError) -> Forecast {
@@ -179,8 +180,8 @@ public struct Forecaster {
         if !fleet.isControlled { restartController() }
     }
 
-    /// After this long without a decision, none follows. It is a tenth more than rules wait,
-    /// because they run periodically and steps are coarse by then.
+    /// The time without a decision after which none will follow. It is a tenth more than rules
+    /// wait, because they run periodically and time steps are coarse by then.
     private var quiet: Nanoseconds {
         max(Self.quietMin, Nanoseconds(fleet.controller.longestWait.count / 10 * 11))
     }
@@ -320,10 +321,10 @@ public struct Forecaster {
     }
 }
 
-/// How things stood when the question was asked.
+/// The state of the cluster when the forecast began.
 struct Start {
     var decision: UInt64
-    /// The operations that the real cluster had begun. For look-up only.
+    /// The operations that the real cluster had begun. Its iteration order is never used.
     var operations: Set<OperationID>
     var shards: Shards
     var groups: Groups

@@ -7,7 +7,7 @@ import ShardCore
 public struct Question: Hashable, Sendable, Codable {
     /// A change in the load or size of one table, or of all.
     public struct Change: Hashable, Sendable, Codable {
-        /// Nil applies to all tables that no other change names.
+        /// The table's name. With nil, the change applies to all tables that no other change names.
         public var table: String?
         /// The new amount, in percent of the current one.
         public var percent: UInt64

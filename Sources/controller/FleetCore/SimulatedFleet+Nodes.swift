@@ -58,7 +58,7 @@ extension SimulatedFleet {
         register(index)
     }
 
-    /// Outages count from now on, including those of groups that already have no majority.
+    /// Starts to count outages, including those of groups that already have no majority.
     mutating func beginOutages() {
         model.outages = []
         for id in model.groups.elements.map(\.id)
@@ -67,9 +67,10 @@ extension SimulatedFleet {
 }
 
 extension SimulatedNode {
-    /// In a `SimulatedFleet`, each process has one connection, numbered by its incarnation.
+    /// The node's connection to the controller. In a `SimulatedFleet`, each process has one,
+    /// numbered by its incarnation.
     var link: ConnectionID { ConnectionID(incarnation) }
 
-    /// In a `SimulatedFleet`, the controller is on side 0 of the network.
+    /// Whether the node cannot reach the controller, which is on side 0 of the network.
     var isCutOff: Bool { side != 0 }
 }

@@ -18,7 +18,7 @@ public struct SimulatedFleet {
     /// Whether any controller is left.
     public internal(set) var isControlled = true
 
-    /// A clock that the caller reads, in any unit.
+    /// Reads the clock with which `costs` are measured, in any unit.
     private let meter: (@Sendable () -> UInt64)?
     private let settings: ControllerSettings
     private var store = SimulatedMetadata()
@@ -32,7 +32,7 @@ public struct SimulatedFleet {
     private var clockOrigin: UInt64?
     private var clockSentAt = Instant.origin
 
-    /// For look-up only.
+    /// Maps each connection to the index of its node. Its iteration order is never used.
     private var placeOfConnection: [ConnectionID: Int] = [:]
 
     public var now: Instant { model.now }
@@ -40,7 +40,7 @@ public struct SimulatedFleet {
 
     // MARK: Beginning
 
-    /// A new cluster. `address` makes the RPC address of the node with a number, from 0.
+    /// Creates a new cluster. `address` returns the RPC address of the node with a given index.
     public init(
         settings: ControllerSettings, nodes count: Int, spares: Int,
         address: (Int) -> String = { "node-\($0):7400" },
@@ -68,7 +68,7 @@ public struct SimulatedFleet {
         clockOrigin = wallClock
         controller = Self.founded(settings, model.now)
         step("start", .start)
-        // Simulated nodes do not take part in upgrades, so a second controller finds the level in the store.
+        // Simulated nodes do not take part in upgrades, so a second controller finds the format version in the store.
         store.records[FormatVersionMarker.key] = MetadataRecord(
             key: FormatVersionMarker.key,
             value: FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "").encode(),
@@ -312,7 +312,7 @@ public struct SimulatedFleet {
         if let refusal { throw refusal }
     }
 
-    /// Virtual ranges of a table, at most.
+    /// The most virtual ranges that a table can have.
     private static let virtualRangesMax = 4_096
 
     /// Forms all configured groups with leaders, and creates tables with `shards` shards in total.
@@ -372,7 +372,8 @@ public struct SimulatedFleet {
         }
     }
 
-    /// These groups lose nothing in a quorum recovery, so they hold what the map says.
+    /// Returns what a group would report of its shards. Simulated groups lose nothing in a quorum
+    /// recovery, so that is what the map says.
     private func shards(of group: GroupID) -> [ShardInventory] {
         controller.shards.elements.filter { $0.group == group }.map {
             ShardInventory(shard: $0, partitioning: .range, standing: .owned)

@@ -18,7 +18,7 @@ struct SimulatedMetadata {
             records: records.values.sorted { compareBytes($0.key, $1.key) < 0 })
     }
 
-    /// Does not evaluate the transaction's comparisons.
+    /// Applies a transaction without evaluating its comparisons.
     mutating func apply(_ transaction: MetadataTransaction) {
         revision = revision.next()
         for change in transaction.changes {

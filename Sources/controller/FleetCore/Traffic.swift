@@ -7,7 +7,7 @@ struct Traffic: FleetTraffic {
     /// The report of a simulated group leader.
     private struct LeaderReport: Sendable {
         var load: GroupLoad
-        /// Busiest first, as many as one report has.
+        /// The busiest shards in order, as many as fit one report.
         var busiest: [ShardLoad] = []
         var sizes: [ShardReport] = []
         var bytes: UInt64 = 0
@@ -17,15 +17,15 @@ struct Traffic: FleetTraffic {
 
     private var shards = SortedRecords<ShardID, Shard>()
     private var demands = SortedRecords<ShardID, ShardDemand>()
-    /// For look-up only, as the next one.
+    /// The shards of each group. Its iteration order is never used.
     private var shardsOf: [GroupID: [ShardID]] = [:]
-    /// Recreated when something of a group has changed.
+    /// The cached report of each group, which is discarded when the group changes.
     private var tales: [GroupID: LeaderReport] = [:]
     private let transactionalTables: Set<TableID>
     private(set) var requests = Growth()
     private(set) var data = Growth()
 
-    /// `reports` are the leaders' heartbeats. Group totals may include shards that are not listed.
+    /// Replays the load in the heartbeats of real leaders. Group totals may include shards that are not listed.
     init(_ shards: some Sequence<Shard>, _ reports: [NodeHeartbeat]) {
         transactionalTables = Set(reports.flatMap { $0.load?.transactionalTables ?? [] })
         for shard in shards {

@@ -11,14 +11,15 @@ public struct LinkHistory: Sendable {
     /// A link becomes lossy with the first number of lossy seconds in the window, and recovers with the second.
     private static let lossySeconds = (onset: 5, recovery: 1)
     private static let interruptionMemory = Nanoseconds.seconds(300)
-    /// Keeps the fractions of the decaying sums, which an idle link feeds with one segment a second.
+    /// The fixed-point factor of the decaying sums, which an idle link feeds with only one segment a second.
     private static let scale: UInt64 = 1_024
-    /// In a large cluster, a node reports each of its links only every few seconds.
+    /// How long a link's report counts. In a large cluster, a node reports each of its links only every few seconds.
     private static let staleAfter = Nanoseconds.seconds(30)
-    /// Segments per second. Pings are one, and a leader and its follower exchange at least twenty.
+    /// A link is busy from this many segments per second. Pings are one, and a leader and its
+    /// follower exchange at least twenty.
     private static let busyRate: UInt64 = 4
 
-    /// Nil while the link is down.
+    /// The latest round-trip time, or nil while the link is down.
     public private(set) var roundTrip: Nanoseconds?
     public private(set) var isLossy = false
     /// Whether it had two interruptions in five minutes, the latest of them within the window.
@@ -26,7 +27,7 @@ public struct LinkHistory: Sendable {
     private var reportedAt: Instant
     /// One bit per second of the window. The lowest is the second of `reportedAt`.
     private var lossyBits: UInt32 = 0
-    /// Sums that decay with the window as their time constant, times `scale`.
+    /// The segments sent and lost, as sums that decay with `window` as their time constant, times `scale`.
     private var sent: UInt64 = 0
     private var lost: UInt64 = 0
     private var interruptedAt: [Instant] = []

@@ -34,14 +34,15 @@ public struct LinkMatrix: Sendable {
         var links = SortedRecords<NodeID, LinkHistory>()
     }
 
-    /// Bounds the work of a judgment when the whole network is bad. Further pairs enter as others recover.
+    /// The most bad links that are tracked, which bounds the work when the whole network is bad.
+    /// Further ones enter as others recover.
     static let troubledMax = 4_096
 
     private var rows = SortedRecords<NodeID, Row>()
-    /// Pairs that were bad at a report. It spares a healthy cluster the walk over all links. For look-up and sorting only.
+    /// The links that were bad at a report, so that a healthy cluster need not scan all links.
     private var troubled: Set<Pair> = []
 
-    /// Nil if `from` has not reported on it lately.
+    /// Returns the history of one direction of a link, or nil if `from` has not reported on it recently.
     public func link(from: NodeID, to: NodeID, now: Instant) -> LinkHistory? {
         rows[from]?.links[to].flatMap { $0.isCurrent(now: now) ? $0 : nil }
     }

@@ -14,8 +14,9 @@ public struct NetworkFault: Equatable, Sendable {
     public let interruptions: Int
 }
 
-/// A node is at fault if at least two, and most, of its links are bad, while their other ends get on well with other
-/// nodes. A single bad link, or a network that is bad everywhere, is therefore no node's fault.
+/// Finds the nodes whose network is faulty. A node is at fault if at least two, and most, of its
+/// links are bad, while their other ends have good links to other nodes. A single bad link, or a
+/// network that is bad everywhere, is therefore no node's fault.
 public struct NetworkDiagnosis: Sendable {
     private typealias Pair = LinkMatrix.Pair
 
@@ -44,16 +45,17 @@ public struct NetworkDiagnosis: Sendable {
             control.sent * (suspect.lost * 1_000 / max(1, suspect.sent)) / 1_000
         }
 
-        /// The control links lose a third as much at most, and chance explains that about once in a hundred times.
+        /// Whether the control links lose at most a third as much as the suspect's, and chance
+        /// would explain that only about once in a hundred times.
         var isConclusive: Bool {
             let shortfall = min(expected - min(expected, control.lost), 1 << 31)
             return suspect.lost >= 5 && expected > 0 && 3 * control.lost <= expected
                 && shortfall * shortfall / 6 >= expected
         }
 
-        /// Old evidence gives way, so that a node stands out once the rest of the network has recovered. That also
-        /// keeps the sums from overflowing. Both tallies are halved together, so that they cover the same period, and
-        /// only when both can spare it: in a large cluster, the control links carry many times the suspect's traffic.
+        /// Halves old evidence, so that a node stands out once the rest of the network has recovered, and the sums
+        /// cannot overflow. Both tallies are halved together, so that they cover the same period, and only when both
+        /// are large enough: in a large cluster, the control links carry many times the suspect's traffic.
         mutating func age() {
             guard min(expected, suspect.lost) > 60 || max(suspect.sent, control.sent) > 1 << 40
             else { return }
@@ -100,7 +102,7 @@ public struct NetworkDiagnosis: Sendable {
         }
     }
 
-    /// The node restarted or was removed, or an operator has repaired it.
+    /// Clears the evidence about a node that restarted, was removed, or was repaired by an operator.
     public mutating func forget(_ node: NodeID, among nodes: [NodeID], now: Instant) {
         matrix.reset(node, among: nodes, now: now)
         faults.remove(node)
@@ -219,7 +221,7 @@ public struct NetworkDiagnosis: Sendable {
 }
 
 extension NetworkFault {
-    /// For example `its links to node-2, node-3 show up to 9.5 % packet loss`.
+    /// Describes the fault, as in `its links to node-2, node-3 show up to 9.5 % packet loss`.
     public func evidence(name: (NodeID) -> String) -> String {
         let named = peers.prefix(4).map(name).joined(separator: ", ")
         let rest = peers.count > 4 ? " and \(peers.count - 4) more" : ""
@@ -228,7 +230,7 @@ extension NetworkFault {
             : "its links to \(named)\(rest) show up to \(Self.symptoms(lossPermille, interruptions))"
     }
 
-    /// For example `9.5 % packet loss and 3 interruptions in 5 minutes`.
+    /// Describes a link's problems, as in `9.5 % packet loss and 3 interruptions in 5 minutes`.
     public static func symptoms(_ lossPermille: UInt64, _ interruptions: Int) -> String {
         let loss = "\(lossPermille / 10).\(lossPermille % 10) % packet loss"
         guard interruptions > 0 else { return loss }

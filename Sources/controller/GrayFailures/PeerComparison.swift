@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Takes one sample per node and second. Peers are looked up only for a node whose own figures are bad.
+/// Compares each node's stalls and log writes with those of its peers, at one sample per node and
+/// second. Peers are looked up only for a node whose own figures are bad.
 public struct PeerComparison: Sendable {
     /// What sets a node apart, with the figures.
     public struct Symptoms: Hashable, Sendable {
@@ -64,7 +65,7 @@ public struct PeerComparison: Sendable {
     }
 
     private struct History: Sendable {
-        /// Nil for a node that reports no vitals.
+        /// The share of time in which the event loop stalled, or nil for a node that does not report it.
         var stall: Series?
         var cpuLimit: UInt64?
         var logWrites: [Series] = []
@@ -82,10 +83,11 @@ public struct PeerComparison: Sendable {
         }
     }
 
-    /// Time for leaders to leave a node, and for symptoms to appear on the next one.
+    /// Symptoms that appear on another node within this time may have followed the leaders that moved there.
     private static let followTime = Nanoseconds.seconds(10)
     private static let overloadMemory = Nanoseconds.seconds(600)
-    /// In thousandths of a CPU quota. Load is uneven within a second, so throttling begins below the full quota.
+    /// A node counts as throttled from this many thousandths of its CPU quota. Load is uneven
+    /// within a second, so throttling begins below the full quota.
     private static let throttledUse: UInt32 = 750
 
     private var histories = SortedRecords<NodeID, History>()
@@ -96,7 +98,7 @@ public struct PeerComparison: Sendable {
 
     public func symptoms(of node: NodeID) -> Symptoms { histories[node]?.symptoms ?? Symptoms() }
 
-    /// The node restarted or was removed.
+    /// Clears the history of a node that restarted or was removed.
     public mutating func forget(_ node: NodeID) { histories.remove(node) }
 
     /// Adds a node's sample and judges the node. `led` returns the groups that it leads.
@@ -133,8 +135,9 @@ public struct PeerComparison: Sendable {
         histories.set(history, for: node)
     }
 
-    /// A node that uses up a CPU quota like that of its peers needs the balancer, because its leaders would overload
-    /// any of them too. A node with less than half of their quota is at fault itself.
+    /// Whether the node stalls only because it uses up a CPU quota like that of its peers. It then
+    /// needs the balancer, because its leaders would overload any of them too. A node with less
+    /// than half of their quota is at fault itself.
     private func isThrottledByLoad(_ vitals: NodeVitals, _ peers: () -> [NodeID]) -> Bool {
         guard vitals.quotaUse >= Self.throttledUse else { return false }
         let usual = peers().compactMap { histories[$0]?.cpuLimit }.upperMedian ?? 0
@@ -189,6 +192,7 @@ public struct PeerComparison: Sendable {
 }
 
 extension [UInt64] {
-    /// With two peers this is the worse one, so a node stands out only against a majority of them.
+    /// The median, or the higher of the two middle values. With two peers this is the worse one, so
+    /// a node stands out only against a majority of them.
     public var upperMedian: UInt64? { isEmpty ? nil : sorted()[count / 2] }
 }

@@ -3,16 +3,17 @@
 import KVBase
 
 public struct CachedCheck<Value: Sendable>: Sendable {
-    /// Up to this many items are visited for every report, so small clusters never show an old result.
+    /// A check that visits at most this many items runs for every report, so small clusters never show an old result.
     private static var itemsUncached: Int { 5_000 }
-    /// Beyond that, the average rate at which items are visited.
+    /// A larger check is repeated so that it visits this many items per second on average.
     private static var itemsPerSecond: Int { 20_000 }
 
     private var cached: (value: Value, at: Instant)?
 
     public init() {}
 
-    /// `items`: how many records `compute` visits.
+    /// Returns the check's result, from the cache if that is recent enough. `items` is the number
+    /// of records that `compute` visits.
     public mutating func value(items: Int, now: Instant, compute: () -> Value) -> Value {
         let lifetime = Nanoseconds.milliseconds(UInt64(items * 1_000 / Self.itemsPerSecond))
         if items > Self.itemsUncached, let cached, now - cached.at < lifetime {

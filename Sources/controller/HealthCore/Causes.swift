@@ -34,7 +34,7 @@ extension FindingCode {
         }
     }
 
-    /// Whether a cause explains it without having a subject in common.
+    /// Whether a cause can explain such a finding without having a subject in common.
     var isClusterWide: Bool {
         switch self {
         case .clientErrors, .highLatency, .repairSuspended, .certificateNotRenewed,
@@ -44,8 +44,8 @@ extension FindingCode {
         }
     }
 
-    /// How much earlier than its finding says the problem may have begun. Reports are periodic, and some signals are
-    /// smoothed or must last for a while, so an effect is often detected before its cause.
+    /// How much earlier than its reported start the problem may have begun. Reports are periodic, and some
+    /// signals are smoothed or must last for a while, so an effect is often detected before its cause.
     var detectionDelay: Nanoseconds {
         switch self {
         case .hotKey, .sequentialWrites, .sequentialScan: .seconds(15)
@@ -76,7 +76,8 @@ extension FindingCode {
 }
 
 extension Finding {
-    /// A limit that is only near explains nothing, and neither does a node that was meant to stop.
+    /// Whether this finding can be the cause of others. A limit that is only near explains nothing,
+    /// and neither does a node that was meant to stop.
     var canExplain: Bool { severity != .caution && (code != .nodeDown || severity != .notice) }
 
     /// The subjects whose problems it can explain. Nil stands for the whole cluster.

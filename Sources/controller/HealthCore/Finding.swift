@@ -3,13 +3,13 @@
 import KVBase
 
 public struct Finding: Hashable, Sendable {
-    /// Stays the same for as long as a problem lasts, while its text and severity change.
+    /// Identifies a problem for as long as it lasts, while its text and severity change.
     public struct Identity: Hashable, Sendable {
         public let code: FindingCode
         public let subjects: [Subject]
     }
 
-    /// The limit applies per kind of subject, so that many groups cannot displace the nodes.
+    /// The most related subjects of each kind. The limit is per kind, so that many groups cannot displace the nodes.
     public static let relatedMax = 32
 
     public let identity: Identity
@@ -17,18 +17,19 @@ public struct Finding: Hashable, Sendable {
     /// The subjects of the identity, then the related ones.
     public let subjects: [Subject]
     public let text: String
-    /// What to do.
+    /// What the operator should do.
     public internal(set) var advice: String
-    /// Unix milliseconds. A check sets it if it knows when the problem began; in a report it is never nil.
+    /// When the problem began, in milliseconds since 1970. A check sets it if it knows, and in a
+    /// report it is never nil.
     public var since: UInt64?
     /// How long the problem has lasted, for a check that knows this but has no wall clock. `since` overrides it.
     public var age = Nanoseconds.zero
-    /// It reports an error that a daemon got from the system, rather than an inference from delays or silence. Such a
-    /// finding needs no other as its cause, and is preferred as the cause of others.
+    /// Whether the finding reports an error that a daemon got from the system, rather than an inference from delays or
+    /// silence. Such a finding needs no other as its cause, and is preferred as the cause of others.
     public var isKnownError = false
     /// Replaces `text` in the summary of a report, to cover all findings of this kind.
     public var headline: String?
-    /// The text names its own causes, so no other finding is ranked ahead as its cause.
+    /// Whether the text names its own causes, so that no other finding is ranked ahead as its cause.
     public var isRootCause = false
     /// The code of the finding that most likely explains this one. Set in a report.
     public internal(set) var causedBy: FindingCode?

@@ -1,6 +1,7 @@
 // The kinds of findings.
 
-/// Declared in ranking order: a cause precedes everything that it can explain. A code is never reused.
+/// The kind of a finding. The cases are in ranking order: a cause precedes everything that it can
+/// explain. A code is never reused.
 public enum FindingCode: String, CaseIterable, Sendable {
     // Outages of the whole cluster
     case noActiveController = "RK007"
@@ -89,7 +90,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case weakTable = "RK080"
     case keyspaceSplit = "RK053"
 
-    /// The path in the repository.
+    /// The path of the finding's runbook in the repository.
     public var runbook: String { "Runbooks/\(rawValue).md" }
 
     /// A critical finding with this code means that requests fail. A late backup, for example, does not.

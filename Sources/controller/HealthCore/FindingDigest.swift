@@ -4,12 +4,13 @@ public struct FindingDigest: Hashable, Sendable {
     public let code: FindingCode
     /// The highest severity among the findings.
     public let severity: FindingSeverity
-    /// Findings by the name of their severity. For look-up only.
+    /// The number of findings by the name of their severity. Its iteration order is never used.
     public let counts: [String: Int]
-    /// Abbreviated lists, sorted so that a change of ranking does not start a new time series.
+    /// The names of the affected daemons and tables, as abbreviated lists. They are sorted, so that
+    /// a change of ranking does not start a new time series.
     public let daemons: String
     public let tables: String
-    /// Everything else, with its kind: `zone a, group 3`.
+    /// The remaining subjects with their kinds, such as `zone a, group 3`.
     public let others: String
 
     fileprivate init(
@@ -36,10 +37,10 @@ public struct FindingDigest: Hashable, Sendable {
 }
 
 extension HealthReport {
-    /// Without provisional findings, which must not raise alerts.
+    /// One digest per finding code. Provisional findings are left out, because they must not raise alerts.
     public var digests: [FindingDigest] { digests(omitting: []) }
 
-    /// The same without the subjects of some kinds.
+    /// Returns `digests` without the subjects of these kinds.
     public func digests(omitting kinds: Set<Subject.Kind>) -> [FindingDigest] {
         let byCode = Dictionary(grouping: findings.prefix(isProvisional ? 1 : .max), by: \.code)
         return FindingCode.allCases.compactMap { code in

@@ -1,6 +1,7 @@
 // How much a finding matters.
 
-/// In ascending order. Users see three names; the steps between them decide the state and the exit codes.
+/// The severity of a finding, in ascending order. Users see only three names, and the finer steps
+/// decide the health state and the exit codes.
 public enum FindingSeverity: Comparable, CaseIterable, Sendable {
     /// Nothing is wrong, but an operator may want to act.
     case notice
@@ -24,8 +25,8 @@ public enum FindingSeverity: Comparable, CaseIterable, Sendable {
 
     public var isNotice: Bool { self <= .caution }
 
-    /// Scripts wait for the verdict of `kvctl status` after a replacement and between the restarts of an upgrade, so
-    /// a finding whose remedy may need new hardware or a change in a client must not hold it back.
+    /// Whether the severity fails `kvctl status`. Scripts wait for that after a replacement and between the restarts of
+    /// an upgrade, so a finding whose remedy may need new hardware or a change in a client must not hold them back.
     public var affectsStatus: Bool { self >= .warning }
 
     /// The `verdict` of JSON output, if this is the highest severity.

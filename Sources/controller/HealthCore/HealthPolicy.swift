@@ -32,32 +32,34 @@ public enum HealthPolicy {
         return lag >= backupLagCritical ? .critical : .warning
     }
 
-    /// The margin is for an object store that answers late now and then.
+    /// Returns the severity of a late data backup. The margin above `target` is for an object store
+    /// that responds late now and then.
     public static func dataBackup(lag: Nanoseconds, target: Nanoseconds) -> FindingSeverity? {
         guard lag > target + .seconds(5) else { return nil }
         return lag >= backupLagCritical ? .critical : .warning
     }
 
-    /// For the copy that a moved shard leaves behind.
+    /// Returns the severity of a moved shard's former copy that was to be deleted at `dueAt`.
     public static func sourceCopy(dueAt: UInt64, isDisputed: Bool, now: UInt64) -> FindingSeverity?
     {
         isDisputed ? .critical : now > dueAt + 300_000 ? .warning : nil
     }
 
-    /// Steps of operations on shards routinely wait for a moment.
+    /// Whether a step has waited long enough to be reported. Steps of operations on shards routinely wait for a moment.
     public static func isStepBlocked(since: UInt64, now: UInt64) -> Bool { now > since + 5_000 }
 
-    /// Tombstones are purged within minutes while all replicas respond.
+    /// Whether a tombstone is so old that its purge must be blocked. That takes only minutes while
+    /// all replicas respond.
     public static func isPurgeOverdue(deletedAt: UInt64, now: UInt64) -> Bool {
         now > deletedAt + 3_600_000
     }
 
-    /// A daemon renews its certificate after 10 to 15 of its 30 days.
+    /// Whether a certificate should have been renewed by now. A daemon renews it after 10 to 15 of its 30 days.
     public static func isRenewalOverdue(expiresAt: UInt64, now: UInt64) -> Bool {
         expiresAt < now + 10 * 86_400_000
     }
 
-    /// If most daemons disagree with the active controller, its own clock is the likely cause.
+    /// Whether so many daemons disagree with the active controller's clock that this clock is the likely cause.
     public static func isOwnClockSuspect(skewed: Int, of daemons: Int) -> Bool {
         skewed > 1 && 2 * skewed > daemons
     }

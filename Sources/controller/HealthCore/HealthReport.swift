@@ -1,6 +1,7 @@
 // The health of a cluster, as commands, the console and metrics all show it.
 
-/// In ascending order. Unknown is worse than at risk, which asserts that clients are served.
+/// The overall state of a cluster, from best to worst. `unknown` is worse than `atRisk`, which
+/// asserts that clients are served.
 public enum HealthState: Comparable, CaseIterable, Sendable {
     case healthy, atRisk, unknown, degraded, unavailable
 
@@ -22,12 +23,13 @@ public struct HealthReport: Sendable {
     public let since: UInt64
     /// The reason for the state, in one line.
     public let summary: String
-    /// The cause of the worst problem first.
+    /// The findings in ranked order, beginning with the cause of the worst problem.
     public let findings: [Finding]
     /// Earlier findings that are absent only because a worse one hides them, such as a missing replica in a group
     /// that has since lost its quorum. They are not resolved.
     public let masked: [Finding]
-    /// All findings but the first may only mean that a daemon has not reported yet.
+    /// Whether the controller is so new that all findings but the first may only mean that a daemon
+    /// has not reported yet.
     let isProvisional: Bool
 
     private var severity: FindingSeverity { findings.lazy.map(\.severity).max() ?? .notice }

@@ -6,21 +6,23 @@ import KVBase
 public struct HealthTracker: Sendable {
     /// Daemons that have not reported this long after a takeover are treated as down.
     public static let takeoverGrace = Nanoseconds.seconds(5)
-    /// A shorter problem is only a stage on the way to the one that masks it.
+    /// Only a finding that has lasted this long is remembered as masked. A shorter one is just a
+    /// stage on the way to the worse problem.
     private static let maskableAfterMillis: UInt64 = 10_000
 
     private var startedAt: Instant?
     private var isTakingOver = true
     private var current: (state: HealthState, since: UInt64)?
     private var onsets = Onsets()
-    /// The start times that reports show. For look-up only.
+    /// When each current finding began, in milliseconds since 1970. Its iteration order is never used.
     private var startTimes: [Finding.Identity: UInt64] = [:]
     /// The findings of the previous report that a worse one could mask, and those that one did.
     private var maskable: [Finding] = []
 
     public init() {}
 
-    /// `awaitsReports`: some daemons have not reported to this controller. `wallClock` is in Unix milliseconds.
+    /// Ranks and dates the findings. `awaitsReports` means that some daemons have not reported to
+    /// this controller yet. `wallClock` is in milliseconds since 1970.
     public mutating func report(
         _ findings: [Finding], awaitsReports: Bool = false, now: Instant, wallClock: UInt64
     ) -> HealthReport {

@@ -31,13 +31,14 @@ struct Onsets: Sendable {
         var nodes: [Subject]
     }
 
-    /// For look-up only.
+    /// The current and recently absent findings. Its iteration order is never used.
     private var records: [Finding.Identity: Record] = [:]
     private var recordedAt = Nanoseconds.zero
 
     subscript(finding: Finding) -> Onset { records[finding.identity]?.onset ?? Onset() }
 
-    /// `time` is that since the first report, and `wallClock` is in Unix milliseconds.
+    /// Records the findings of a report. `time` has passed since the first report, and `wallClock`
+    /// is in milliseconds since 1970.
     mutating func record(_ findings: [Finding], at time: Nanoseconds, wallClock: UInt64) {
         var current = records.filter { time - $0.value.seenAt <= Self.gapMax }
         for finding in findings {

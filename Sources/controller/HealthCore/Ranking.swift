@@ -29,11 +29,12 @@ enum Ranking {
 
     private struct Key: Hashable {
         let code: FindingCode
-        /// Nil matches any subject.
+        /// The subject that the cause is about, or nil to match any.
         let subject: Subject?
     }
 
-    /// A cause is as urgent as its worst effect, and precedes it. Ties keep the order of `findings`.
+    /// Links the findings to their causes and sorts them. A cause is as urgent as its worst effect,
+    /// and precedes it. Ties keep the order of `findings`.
     static func rank(_ findings: [Finding], onsets: Onsets) -> [Entry] {
         let byCode = Dictionary(grouping: findings, by: \.code)
         var entries: [Entry] = []
@@ -107,13 +108,13 @@ enum Ranking {
 }
 
 extension FindingCode {
-    /// Calls for attention now even as a notice.
+    /// Whether a finding with this code calls for attention now, even as a notice.
     fileprivate var isIncident: Bool {
         Self.loads.contains(self) || self == .operationStuck || self == .certificateExpiring
     }
 }
 
 extension Finding {
-    /// Goes before the other findings with its code.
+    /// Whether the finding is ranked before the others with its code, because it may explain them.
     fileprivate var isBroad: Bool { isRootCause || identity.subjects.first?.kind == .zone }
 }

@@ -2,11 +2,11 @@
 
 /// Computes the data backup's latest recovery point. Times are Unix milliseconds, or 0 for none.
 public enum RecoveryPoint {
-    /// The uploaders' lag counts only as far as the last inspection of the destination confirms it.
-    /// - Parameters:
-    ///   - lastGoodInspection: set while inspections fail.
-    ///   - gapStarts: of the gaps that the inspection found.
-    ///   - hasLostChanges: an uploader reports a gap, which no inspection may have located yet.
+    /// Returns the latest recovery point. The uploaders' lag counts only as far as the last
+    /// inspection of the destination confirms it.
+    ///
+    /// `lastGoodInspection` is set while inspections fail, and `gapStarts` are the starts of the gaps that they found.
+    /// `hasLostChanges` means that an uploader reports a gap, which no inspection may have located yet.
     public static func latest(
         now: UInt64, lagMillis: UInt64, lastGoodInspection: UInt64?, gapStarts: [UInt64],
         hasLostChanges: Bool

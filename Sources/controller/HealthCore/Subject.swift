@@ -3,7 +3,7 @@
 import KVBase
 
 public struct Subject: Hashable, Sendable {
-    /// Raw values appear in JSON and in the event log.
+    /// The type of a subject. The raw values appear in JSON and in the event log.
     public enum Kind: String, CaseIterable, Sendable {
         case node, router, controller, zone, host, group, table, shard, disk, operation, client
 
@@ -24,7 +24,7 @@ public struct Subject: Hashable, Sendable {
     public static func zone(_ name: String) -> Subject { Subject(.zone, name) }
     public static func host(_ name: String) -> Subject { Subject(.host, name) }
     public static func table(_ name: String) -> Subject { Subject(.table, name) }
-    /// A path is unique only together with its node.
+    /// Returns the subject for a disk. Its path is unique only together with its node.
     public static func disk(_ path: String) -> Subject { Subject(.disk, path) }
     public static func client(_ name: String) -> Subject { Subject(.client, name) }
     public static func group(_ id: GroupID) -> Subject { Subject(.group, "\(id.rawValue)") }
@@ -36,7 +36,7 @@ public struct Subject: Hashable, Sendable {
 }
 
 extension [String] {
-    /// `a, b and 3 more`.
+    /// Joins the first `limit` names and counts the rest, as in `a, b and 3 more`.
     public func abbreviated(to limit: Int = 8) -> String {
         prefix(limit).joined(separator: ", ") + (count > limit ? " and \(count - limit) more" : "")
     }

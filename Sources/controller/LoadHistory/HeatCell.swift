@@ -1,4 +1,4 @@
-// Keys with what requests to them took up; and how neighbours are joined where there are too many.
+// Key ranges with their load, and how neighbouring ones are merged if there are too many.
 
 import KVBase
 import ShardCore
@@ -25,7 +25,7 @@ public struct HeatCell: Hashable, Sendable {
     /// Longer range bounds are truncated to this length.
     static let keyBytesMax = 64
 
-    /// `.none` stands for the smaller tables combined, if there are too many tables.
+    /// The cell's table. `.none` stands for the smaller tables combined, if there are too many.
     public var table: TableID
     public var range: KeyRange
     public var heat: Heat
@@ -139,7 +139,7 @@ extension [HeatCell] {
 
     private static var limits: Int { 61 * 8 }
 
-    /// Each limit exceeds the previous one by at most an eighth.
+    /// Returns the candidate limit with this number. Each exceeds the previous one by at most an eighth.
     private static func limit(_ number: Int) -> UInt64 { UInt64(8 + number % 8) << (number / 8) }
 
     /// Merges neighbours of one table as long as their total is at most `limit`.

@@ -37,7 +37,7 @@ struct HeatCells: Hashable, Sendable {
         }
     }
 
-    /// Precondition: `bytes` were encoded or validated earlier.
+    /// Wraps bytes without checking them. Precondition: they were encoded or validated earlier.
     init(known bytes: Bytes) { self.bytes = bytes }
 
     var cells: [HeatCell] {
@@ -71,7 +71,7 @@ struct HeatCells: Hashable, Sendable {
         private var index = 0
         private(set) var table = TableID.none
         private(set) var start: Bytes = []
-        /// Empty if the cell has no upper bound.
+        /// The cell's upper bound, which is empty if it has none.
         private(set) var end: Bytes = []
         private(set) var hasEnd = false
         /// Whether the cell begins where the previous one ends.

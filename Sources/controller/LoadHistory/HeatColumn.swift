@@ -9,7 +9,7 @@ public struct HeatColumn: Hashable, Sendable {
     static let minuteBytesMax = 4 << 10
     static let quarterBytesMax = 2 << 10
 
-    /// In minutes since 1970; a quarter of an hour begins at a multiple of 15.
+    /// The start of the period in minutes since 1970. A quarter of an hour begins at a multiple of 15.
     public let start: UInt32
     /// The length of the period: 1 or 15.
     public let minutes: UInt32
@@ -32,8 +32,8 @@ public struct HeatColumn: Hashable, Sendable {
     /// The cells, sorted and disjoint.
     public var cells: [HeatCell] { body.cells }
 
-    /// Of two columns for the same period, the one with more measured time wins. All controllers
-    /// choose the same one, in whatever order they receive them.
+    /// Whether this column replaces `other` for the same period, because more of its time was
+    /// measured. All controllers choose the same one, in whatever order they receive them.
     func isFuller(than other: HeatColumn) -> Bool {
         seconds == other.seconds
             ? compareBytes(body.bytes, other.body.bytes) > 0 : seconds > other.seconds

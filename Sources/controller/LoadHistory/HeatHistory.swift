@@ -23,7 +23,8 @@ public struct HeatTable: Hashable, Sendable {
 public enum HeatRecord: Hashable, Sendable {
     case table(HeatTable)
     case column(HeatColumn)
-    /// Sent only to controllers that ask for its kind, and stored in a file for that kind.
+    /// The load by node or by client. It is sent only to controllers that ask for its kind, and
+    /// stored in a file for that kind.
     case parts(PartsColumn)
 
     public var partsKind: HeatPart.Kind? {
@@ -68,7 +69,7 @@ public enum HeatRecord: Hashable, Sendable {
 /// columns of 4 KiB, `quartersMax` of 2 KiB, and `minutesMax` of 8 KiB for nodes and for clients.
 public struct HeatHistory: Sendable {
     static let minutesMax = 24 * 60
-    /// Together with the day that is kept in minutes, this covers 31 days.
+    /// The most quarters of an hour that are kept. Together with the day that is kept in minutes, they cover 31 days.
     static let quartersMax = 30 * 24 * 4
 
     private struct Entry {
@@ -121,7 +122,7 @@ public struct HeatHistory: Sendable {
         tables.update(table.id) { $0.see(at: minute) }
     }
 
-    /// `now` is in minutes since 1970.
+    /// Merges a record into the history. `now` is in minutes since 1970.
     public mutating func add(_ record: HeatRecord, now: UInt32) {
         switch record {
         case .table(let table):

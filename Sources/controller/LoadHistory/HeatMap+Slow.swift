@@ -5,7 +5,7 @@ import ShardCore
 
 extension HeatMap {
     public struct SlowRequest: Sendable {
-        /// In minutes since 1970.
+        /// When the request ran, in minutes since 1970.
         var minute: UInt32
         var table: HeatTable?
         /// The routed key, or nil if the request's position in its table is unknown.
@@ -35,7 +35,8 @@ extension HeatMap {
         static let keyBytesMax = 64
     }
 
-    /// A row is one of `shards`, or a whole table for requests without a key. Amounts are numbers of requests.
+    /// Creates a map of slow requests. A row is one of `shards`, or a whole table for requests
+    /// without a key. Amounts are numbers of requests.
     public init(_ requests: [SlowRequest], shards: some Sequence<Shard>, _ frame: Frame) {
         (step, columns, rows, knowsTable) = (1, [], [], false)
         let asked = requests.filter { $0.minute >= frame.from && $0.minute < frame.until }

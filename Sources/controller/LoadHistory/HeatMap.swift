@@ -6,9 +6,9 @@ import ShardCore
 public struct HeatMap: Sendable {
     /// The parameters of a heat map: its tables, period and resolution.
     public struct Frame: Sendable {
-        /// Nil selects all tables.
+        /// The name of the table to show, or nil for all tables.
         public var table: String?
-        /// In minutes since 1970. `until` is exclusive.
+        /// The period in minutes since 1970. `until` is exclusive.
         public var from: UInt32
         public var until: UInt32
         public var measure: HeatMeasure
@@ -32,14 +32,14 @@ public struct HeatMap: Sendable {
     }
 
     public struct Column: Hashable, Sendable {
-        /// In minutes since 1970.
+        /// The start of the column in minutes since 1970.
         public var start: UInt32
         /// The number of seconds in which load was measured, or 0 if nothing is known.
         public var seconds: UInt32
     }
 
     public struct Row: Hashable, Sendable {
-        /// `.none` stands for the smaller tables combined, if there are too many tables.
+        /// The row's table. `.none` stands for the smaller tables combined, if there are too many.
         public var table: TableID
         public var range: KeyRange
         /// The total of the requested measure in each column.
@@ -49,11 +49,11 @@ public struct HeatMap: Sendable {
     /// The length of each column, in minutes.
     public var step: UInt32
     public var columns: [Column]
-    /// Sorted by table and key. Ranges without requests are omitted or merged into a neighbour.
+    /// The rows, sorted by table and key. Ranges without requests are omitted or merged into a neighbour.
     public var rows: [Row]
     /// The tables that the rows refer to.
     public internal(set) var tables = SortedRecords<TableID, HeatTable>()
-    /// False if the history has never had data for the requested table.
+    /// Whether the history has ever had data for the requested table.
     public let knowsTable: Bool
 
     /// The column lengths that are offered, as round numbers of minutes.
@@ -129,7 +129,7 @@ public struct HeatMap: Sendable {
             let (indexes, column) = (Int(piece.from)..<Int(piece.to), Int(piece.column))
             var row = rowAt[indexes.lowerBound]
             guard row < spans.count, spans[row].lowerBound < indexes.upperBound else {
-                // They are the first row.
+                // The piece belongs to the combined small tables, which are the first row.
                 amounts[column] &+= piece.amount
                 continue
             }

@@ -25,7 +25,7 @@ struct HeatSheet {
     private var order: [Int] = []
     private var ranks: [Int32] = []
 
-    /// `tables` is nil to select all tables.
+    /// Lays the cells of the columns on one key axis. `tables` is nil to select all tables.
     init(
         _ columns: [(column: Int, cells: HeatCells)], by measure: HeatMeasure,
         tables: [TableID]? = nil

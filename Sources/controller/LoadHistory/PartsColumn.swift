@@ -13,7 +13,8 @@ public enum HeatPart: Hashable, Sendable {
         case nodes = 3
         case clients = 4
 
-        /// A column keeps this many of the busiest. Each total fits, unless the names are long.
+        /// The most nodes or clients that a column keeps, choosing the busiest. Each gets at least
+        /// its total, unless the names are long.
         public var countMax: Int { self == .nodes ? 256 : 64 }
     }
 
@@ -38,7 +39,7 @@ public struct PartsColumn: Hashable, Sendable {
     static let bytesMax = 8 << 10
 
     public let kind: HeatPart.Kind
-    /// In minutes since 1970.
+    /// The start of the minute, in minutes since 1970.
     public let start: UInt32
     /// The number of seconds in the period that a controller measured.
     public let seconds: UInt32

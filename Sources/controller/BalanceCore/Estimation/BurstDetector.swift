@@ -4,8 +4,8 @@ import KVBase
 
 /// Counts swings: rises or falls by a factor of 1.5 or more, against the direction of the last one.
 struct BurstDetector: Sendable {
-    /// Swings are forgotten after three times their longest interval, within these bounds. An import that precedes a
-    /// steady load looks like a burst at first.
+    /// Swings are forgotten after three times their longest interval, within these bounds. The
+    /// limit matters because an import before a steady load looks like a burst at first.
     private static let memory = Nanoseconds.seconds(30)...Nanoseconds.seconds(90)
 
     /// The peak while rising, the trough while falling.
@@ -38,6 +38,6 @@ struct BurstDetector: Sendable {
 
     mutating func forgetSwings() { (swings, longestInterval) = (0, .zero) }
 
-    /// The next report differs because a shard moved, which is no swing.
+    /// Keeps the next report from counting as a swing, because it will differ after a shard has moved.
     mutating func rebase() { extreme = nil }
 }

@@ -6,7 +6,7 @@ struct CPUAverage: Sendable {
     private static let longSamples = 120
 
     private var latest: [Int] = []
-    /// In millionths, so that small steps add up.
+    /// The long-term mean in millionths, so that small steps add up.
     private var longMean = 0
     private var samples = 0
 

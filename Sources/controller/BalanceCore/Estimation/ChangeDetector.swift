@@ -5,7 +5,7 @@ import KVBase
 
 /// When the cluster's capacity, and the load that each node leads, last changed for reasons other than balancing.
 public struct ChangeHistory: Equatable, Sendable {
-    /// Reports lag by at least this, so a change that shows sooner after an event preceded it.
+    /// Load reports lag by at least this time, so a change that shows sooner after an event happened before it.
     private static let delay = Nanoseconds.seconds(3)
 
     fileprivate var capacity: Instant?
@@ -29,10 +29,10 @@ public struct ChangeHistory: Equatable, Sendable {
     }
 }
 
-/// Compares each group's load with a baseline, which follows the balancer's own moves. It goes mainly by requests,
-/// because the cost of a request depends on batching, and so on the layout.
+/// Detects changes of the workload by comparing each group's load with a baseline, which follows the balancer's own
+/// moves. It mainly compares request rates, because the cost of a request depends on batching, and so on the layout.
 struct ChangeDetector: Sendable {
-    /// A new controller first has to learn the nodes and their load.
+    /// How long a new controller learns the nodes and their load before it detects changes.
     private static let warmUp = Nanoseconds.seconds(15)
     /// A change must last this long, which exceeds the disturbance of reports by a move.
     private static let persistence = Nanoseconds.seconds(4)
@@ -42,22 +42,24 @@ struct ChangeDetector: Sendable {
 
     private struct Baseline: Sendable {
         var load = Load.zero
-        /// The requests per second by which imprecise cuts may have made `load` wrong.
+        /// How many requests per second `load` may be wrong by, because splits divide the load imprecisely.
         var slack = 0
         var deviatesSince: Instant?
     }
 
     private(set) var history = ChangeHistory()
     private var baselines: [GroupID: Baseline] = [:]
-    /// The weights of the eligible nodes as they have been lately, the current ones last.
+    /// The recent sets of eligible nodes with their weights, the current one last.
     private var capacities: [(weights: [NodeID: Int], seenAt: Instant)] = []
     private var startedAt: Instant?
-    /// Reports take `LoadEstimates.lag` to show all of a change. Until then, further deviations are part of it.
+    /// When the current change began. Reports take `LoadEstimates.lag` to show all of it, and
+    /// further deviations until then are part of it.
     private var onset: Instant?
-    /// Set while the baselines rest on predictions.
+    /// When a shard last changed groups. It is set while the baselines rest on predictions instead of reports.
     private var lastHandover: Instant?
 
-    /// False for weights that were seen lately, so that a flapping node does not end backoffs again and again.
+    /// Records the nodes' weights, and returns whether they are new. Recently seen ones are not, so
+    /// that a flapping node does not end backoffs again and again.
     private mutating func note(_ weights: [NodeID: Int], now: Instant) -> Bool {
         let known = capacities.lastIndex {
             $0.weights == weights && now - $0.seenAt <= Self.capacityMemory
@@ -67,7 +69,7 @@ struct ChangeDetector: Sendable {
         return known == nil
     }
 
-    /// Call once a second.
+    /// Compares the layout with the baselines, and updates `history`. Call this once a second.
     mutating func observe(_ layout: Layout, now: Instant) {
         let present = Dictionary(
             uniqueKeysWithValues: layout.eligible.map { (layout.id($0), layout.nodes[$0].weight) })
@@ -96,7 +98,8 @@ struct ChangeDetector: Sendable {
         }
     }
 
-    /// `whole` is the estimated load of the source before the handover.
+    /// Shifts the baselines for a shard that has changed groups. `whole` is the estimated load of
+    /// its source before that.
     mutating func record(_ handover: RunningMoves.Handover, of whole: Load, now: Instant) {
         var source = baselines[handover.source] ?? Baseline()
         var receiver = baselines[handover.receiver] ?? Baseline()
@@ -134,7 +137,8 @@ struct ChangeDetector: Sendable {
         }
     }
 
-    /// Load that grows or shrinks everywhere alike, by `growth` thousandths, leaves the best layout as it is.
+    /// Whether the group's load has left its baseline. Growth of all groups alike, by `growth`
+    /// thousandths, does not count, because it leaves the best layout as it is.
     private static func deviates(
         _ group: Layout.Group, from baseline: Baseline, growth: Int, _ target: Int
     ) -> Bool {

@@ -27,7 +27,7 @@ struct LoadAverage: Sendable {
         return (ofReport * ofReport * Self.reportSeconds / seconds).squareRoot
     }
 
-    /// Takes one report per second. `window` is the length of the long mean, in samples.
+    /// Adds a report. Call this once a second. `window` is the length of the long mean, in samples.
     mutating func observe(_ report: Load, window: Int, now: Instant) {
         let known = recent.scaled(1)
         guard now >= lagsUntil || report.leader > known.leader else { return }
@@ -40,7 +40,7 @@ struct LoadAverage: Sendable {
         bursts.observe(report, now: now)
     }
 
-    /// Reports understate the load until then, as when a new leader counts from zero.
+    /// Ignores lower reports until this time, because they understate the load, as when a new leader counts from zero.
     mutating func expectLag(until: Instant) { lagsUntil = max(lagsUntil, until) }
 
     /// Forgets the reports so far, except for bursts.
@@ -48,7 +48,7 @@ struct LoadAverage: Sendable {
 
     mutating func forgetBursts() { bursts.forgetSwings() }
 
-    /// Follows a shard from this group to another.
+    /// Transfers the load of a moved shard from this group's averages to those of `other`.
     mutating func give(_ moved: Load, to other: inout LoadAverage) {
         let whole = load
         // The shard may have all of the group's writes, or none.
@@ -78,7 +78,7 @@ struct LoadAverage: Sendable {
 private struct Noise: Sendable {
     private var last = 0
     private var slope = 0
-    /// The mean change of slope, which a ramp does not raise. In sixteenths.
+    /// The mean change of slope between reports, in sixteenths. A steady ramp does not raise it.
     private var roughness = 0
 
     /// The standard error of counting independent requests, in thousandths.
@@ -86,7 +86,8 @@ private struct Noise: Sendable {
         1_000 / (max(1, load.requests) * LoadAverage.reportSeconds).squareRoot
     }
 
-    /// Exceeds the error of counting if a few requests, such as scans, cause most of the cost.
+    /// Returns the noise in thousandths of the load. It exceeds the error of counting if a few
+    /// requests, such as scans, cause most of the cost.
     func relative(to load: Load) -> Int {
         // A sliding sum of ten seconds scatters about 2.4 times as much as its slope changes.
         min(300, max(Self.ofCounting(load), roughness.scaled(2_400 / 16, of: load.leader)))
@@ -102,7 +103,7 @@ private struct Noise: Sendable {
 }
 
 extension Int {
-    /// Rounded down, by Newton's method: cores use no floating point.
+    /// The square root, rounded down. It uses Newton's method, because cores use no floating point.
     var squareRoot: Int {
         guard self > 1 else { return self }
         var root = 1 << ((bitWidth - leadingZeroBitCount + 1) / 2)

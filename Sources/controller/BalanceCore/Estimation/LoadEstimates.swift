@@ -5,7 +5,7 @@ import KVBase
 struct LoadEstimates: Sendable {
     /// How long reports take to reflect a change.
     static let lag = Nanoseconds.seconds(12)
-    /// A moved shard is reported at its full rate almost at once.
+    /// How long reports take to show a moved shard at its full rate in its new group.
     private static let handoverLag = Nanoseconds.seconds(3)
     private static let windowMax = 180
 
@@ -16,15 +16,16 @@ struct LoadEstimates: Sendable {
 
     private var entries: [GroupID: Entry] = [:]
     private var cpus: [NodeID: CPUAverage] = [:]
-    /// The averaging window is shared, so that groups with the same bursts stay in proportion.
+    /// The number of samples in the long mean. All groups share it, so that those with the same
+    /// bursts stay in proportion.
     private var window = 0
 
     subscript(group: GroupID) -> LoadAverage { entries[group]?.average ?? LoadAverage() }
 
-    /// Nil for a node that does not measure its CPU time.
+    /// Returns the node's CPU averages, or nil if it does not measure its CPU time.
     func cpu(of node: NodeID) -> CPUAverage? { cpus[node] }
 
-    /// Call once a second.
+    /// Adds the nodes' CPU utilization. Call this once a second.
     mutating func observe(_ nodes: [LoadSnapshot.Node]) {
         var present = [NodeID: CPUAverage](minimumCapacity: nodes.count)
         for node in nodes {
@@ -39,8 +40,8 @@ struct LoadEstimates: Sendable {
         }
     }
 
-    /// Call once a second. Reports of groups in `moving` may or may not include the move, so they
-    /// are skipped.
+    /// Adds the groups' loads. Call this once a second. Reports of groups in `moving` may or may
+    /// not include the move, so they are skipped.
     mutating func observe(_ groups: [LoadSnapshot.Group], except moving: Set<GroupID>, now: Instant)
     {
         window = min(window + 1, Self.windowMax)
@@ -66,7 +67,7 @@ struct LoadEstimates: Sendable {
         entries[target] = receiver
     }
 
-    /// Starts a measurement that owes nothing to predictions.
+    /// Restarts the averages, so that the next measurement is independent of predictions.
     mutating func restart(_ groups: [LoadSnapshot.Group]) {
         window = 0
         for group in groups { entries[group.id]?.average.restart() }

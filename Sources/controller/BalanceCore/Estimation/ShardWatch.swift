@@ -3,11 +3,12 @@
 import KVBase
 
 struct ShardWatch: Sendable {
-    /// Under a stationary load the greatest sampled key hardly ever rises this often in a row.
+    /// A shard counts as appended to once its greatest sampled key has risen this many times in a
+    /// row, which hardly ever happens otherwise.
     private static let risesMin = 3
-    /// A node evaluates the samples of each shard at least this often.
+    /// The longest time between two updates of a shard's key samples.
     private static let pauseMax = Nanoseconds.seconds(12)
-    /// Key samples cover at most this long.
+    /// The longest period that key samples cover.
     private static let samplingTime = Nanoseconds.seconds(20)
 
     private struct Entry: Sendable {
@@ -52,14 +53,14 @@ struct ShardWatch: Sendable {
         entry.greatest = key
     }
 
-    /// Whether a lack of cuts may only mean that too few keys are sampled yet.
+    /// Whether the shard is so new that a lack of split keys may only mean that too few keys were sampled yet.
     func isYoung(_ shard: LoadedShard, now: Instant) -> Bool {
         entries[shard.id].map { $0.epoch != shard.epoch || now - $0.since < Self.samplingTime }
             ?? false
     }
 
-    /// The thousandths of the load that will stay beyond the last cut; nil if keys are not accessed
-    /// in order.
+    /// Returns the share of the load, in thousandths, that will stay above the last split key.
+    /// Returns nil if keys are not accessed in order.
     func tailShare(of shard: LoadedShard, _ keys: KeyProfile) -> Int? {
         let writes = shard.load.writeShare
         // Writes beyond the last record that was counted are a further sign.

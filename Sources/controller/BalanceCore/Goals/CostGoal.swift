@@ -3,13 +3,13 @@
 import KVBase
 
 struct CostGoal: Goal {
-    /// A node's level limit, in thousandths of the target. It is well below that of a balanced
-    /// node, or noise would let a change through sooner or later.
+    /// Other goals may load a node up to this many thousandths of the target. It is well below the
+    /// level of a balanced node, or noise would let a change through sooner or later.
     private static let limit = 900
 
     let name = GoalName.cost
     var now = Instant.origin
-    /// While a round acts or measures, other goals must not move load.
+    /// Whether a round is acting or measuring, so that other goals must not move load.
     var isRoundOpen = false
     var isTakingSteps = false
     /// The groups of the round's unfinished steps.

@@ -9,20 +9,21 @@ public struct HotGroup: Hashable, Sendable {
     public var rate: UInt64
     public var limit: UInt64
     public var since: Instant
-    /// Why the last attempt at relief found nothing to do.
+    /// Why the last search found no step to relieve the group.
     public var obstacle: String?
 }
 
 struct GroupRateGoal: Goal {
     private static let attemptsMax = 8
-    /// After a split or move, key samples may be too few for this long. That is no impasse.
+    /// How long after a split or move there may be too few key samples. Finding no step during this
+    /// time is not reported.
     private static let samplingTime = Nanoseconds.seconds(20)
 
     /// A group whose average rate since `since` is above the limit.
     private struct Excess: Sendable {
         let since: Instant
         var lastAbove: Instant
-        /// Requests beyond the limit that pauses have not made up for.
+        /// The requests above the limit that quieter seconds have not offset yet.
         var surplus = 0
         var hasPaused = false
         var sampledAt = Instant.origin
@@ -48,8 +49,8 @@ struct GroupRateGoal: Goal {
         }
     }
 
-    /// Call once a second. A pause ends the excess once it brings the average down to the limit, or
-    /// has lasted twice `split.sustain`.
+    /// Updates which groups are above the limit. Call this once a second. A pause ends a group's
+    /// excess once it brings the average down to the limit, or has lasted twice `split.sustain`.
     mutating func observe(_ layout: Layout, now: Instant) {
         let (known, memory) = (excesses, (layout.policy.reliefSustain ?? .zero) * 2)
         (self.now, excesses) = (now, [:])
@@ -103,7 +104,7 @@ struct GroupRateGoal: Goal {
         }
     }
 
-    /// The shards of a group above the limit are left to this goal.
+    /// Keeps later goals from moving the shards of groups above the limit.
     func restrict(_ layout: inout Layout) {
         guard layout.policy.relief != .off else { return }
         for group in groupsAboveLimit { layout.update(group) { $0.shardObstacle = .splitRate } }

@@ -11,7 +11,7 @@ struct GroupRelief {
     private let group: Layout.Group
     private let limit: Int
     private let rate: Int
-    /// Most requests first.
+    /// The group's measured shards, those with the most requests first.
     private let shards: [LoadedShard]
     private var problem: String
     private var obstacles: [String] = []
@@ -35,7 +35,7 @@ struct GroupRelief {
             + "above its limit of \(source.describe(.count(limit)))"
     }
 
-    /// Nil if a step was taken.
+    /// Offers a split or a move. Returns nil if one was accepted, and otherwise why none was.
     mutating func search(_ offer: (GoalStep) -> StepResponse) -> Impasse? {
         if let busiest = shards.first {
             problem +=
@@ -73,7 +73,8 @@ struct GroupRelief {
         }
     }
 
-    /// The movable shards must be worth it together, for each of many equal shards gains little.
+    /// Offers to move a whole shard, and returns whether that was accepted. The gain is judged over
+    /// all movable shards together, because each of many equal shards gains little.
     private mutating func move(_ offer: (GoalStep) -> StepResponse) -> Bool {
         guard group.facts.shardCount > 1 else { return ruleOut("it has no other shard to move") }
         let movable = shards.filter {
@@ -120,7 +121,8 @@ struct GroupRelief {
         return false
     }
 
-    /// Best first: a group that stays within the limit, a new one, a group that ends less busy than the source is now.
+    /// Returns the possible targets, best first: a group that stays within the limit, a new one,
+    /// and a group that ends less busy than the source is now.
     private mutating func targets(for moved: Int) -> [BalanceStep.Destination] {
         let new = [newLeader(for: moved), NodeID.none].compactMap { leader in
             leader.map { BalanceStep.Destination.newGroup(members: [], leader: $0) }
@@ -137,7 +139,8 @@ struct GroupRelief {
             ? [.group(least.id)] + new : new + [.group(least.id)]
     }
 
-    /// A group that is nearly idle is as good as a new one.
+    /// Whether a group with `present` requests per second can take `moved` more. One that is nearly
+    /// idle always can, because it is as good as a new one.
     private func hasSpace(_ present: Int, for moved: Int) -> Bool {
         present + moved <= limit || present <= limit / 10
     }
@@ -148,7 +151,8 @@ struct GroupRelief {
         }
     }
 
-    /// The least busy node; a spare only if that node would end as busy as the source's leader is now.
+    /// Chooses the leader of a new group: the least busy node, or a spare if that node would end as
+    /// busy as the source's leader is now.
     private func newLeader(for moved: Int) -> NodeID? {
         func level(_ node: Int, adding more: Int) -> Int {
             let facts = layout.nodes[node].facts

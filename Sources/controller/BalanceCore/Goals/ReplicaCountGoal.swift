@@ -3,12 +3,13 @@
 import KVBase
 
 public struct ReplicaCountGoal: Goal {
-    /// Nodes tried on either side. Each pair may skip twice as many groups.
+    /// The most nodes that are tried as givers, and as receivers. Each pair may skip twice as many groups.
     private static let triesMax = 8
 
     let name = GoalName.replicaCount
 
-    /// Whether the receiver of a replica would stay the less filled node, so that no move is a reason to move back.
+    /// Whether moving one replica leaves the receiver no fuller than the giver, by weight. Such a
+    /// move is never a reason to move back.
     public static func improves(
         from: (replicas: Int, weight: Int), to: (replicas: Int, weight: Int)
     ) -> Bool {
@@ -55,9 +56,9 @@ public struct ReplicaCountGoal: Goal {
         return impasse.map { [$0] } ?? []
     }
 
-    /// The groups whose zones stay as far apart. Every replica counts the same, so the smallest in whole GiB come
-    /// first, and of those the ones that `from` does not lead. Leaderless groups precede all others if `from` has more
-    /// of them, because they alone spread the keys of their tables.
+    /// Returns the groups whose replica can move between the two nodes without sharing more zones or hosts. The
+    /// smallest in whole GiB come first, and of those the ones that `from` does not lead. Leaderless groups precede all
+    /// others if `from` has more of them, because they alone spread the keys of their tables.
     private func groups(from: Int, to: Int, in layout: Layout) -> [GroupID] {
         func leaderless(_ node: Int) -> Int {
             layout.nodes[node].groups.count { layout.groups[$0].facts.isLeaderless }

@@ -3,8 +3,8 @@
 import KVBase
 
 struct SpaceGoal: Goal {
-    /// Crowded volumes mostly wait for the same running operation, so a search ends after this many
-    /// have.
+    /// A search ends after this many volumes that wait, because crowded volumes mostly wait for the
+    /// same running operation.
     private static let waitingMax = 8
 
     let name = GoalName.space
@@ -51,7 +51,7 @@ struct SpaceGoal: Goal {
 
     func restrict(_ layout: inout Layout) { layout.withholdCrowdedDisks() }
 
-    /// The weight 0 asks for a node to be emptied, even if only crowded disks can take its replicas.
+    /// Whether a node of weight 0 can be emptied only onto crowded disks, which is then allowed.
     private func isLastResort(for id: GroupID, from: NodeID, in layout: Layout) -> Bool {
         guard let giver = layout.index(of: from), layout.nodes[giver].facts.replicaWeight == 0,
             let group = layout[id]

@@ -5,7 +5,7 @@ import KVBase
 struct VolumeRelief {
     private typealias Candidate = (group: Layout.Group, data: Footprint, merit: Int)
 
-    /// Receivers tried for each replica, and shards tried. Twice as many replicas are.
+    /// The most receivers that are tried for each replica, and the most shards. Twice as many replicas are tried.
     private static let triesMax = 4
     /// What an operation costs besides its copy, in bytes.
     private static let operationCost = 64 << 20
@@ -19,7 +19,7 @@ struct VolumeRelief {
     /// The volumes that could take at least an empty group.
     private let receivers: [Volume]
     private var obstacle: String?
-    /// A step must wait for something that passes, so costlier means are not tried.
+    /// Whether a step must wait for a temporary obstacle, so that costlier means are not tried.
     private(set) var isWaiting = false
 
     init(_ volume: Volume, _ layout: Layout, _ source: any GoalSource) {
@@ -54,7 +54,8 @@ struct VolumeRelief {
             && moveReplica(of: candidates, toSpare: true, offer)
     }
 
-    /// After a search without a step. Nil for a volume that the cluster's data has little to do with.
+    /// Why the search found no step. It is nil while a step only waits, and for a volume that is
+    /// mostly filled by other programs.
     var impasse: Impasse? {
         guard !isWaiting || obstacle != nil, volume.isCrowded, volume.share(volume.dataBytes) >= 10,
             let group = volume.groups.first
@@ -142,7 +143,8 @@ struct VolumeRelief {
 
     // MARK: Shards
 
-    /// For a group that fits on no other disk. A shard is copied to every member, so this costs more.
+    /// Offers to move a shard out of a group that fits on no other disk. This costs more than a
+    /// replica move, because a shard is copied to every member.
     private mutating func moveShard(of group: Layout.Group, _ offer: (GoalStep) -> StepResponse)
         -> Bool
     {
@@ -174,7 +176,8 @@ struct VolumeRelief {
         return false
     }
 
-    /// The smallest group whose disks can all take the data, or else a new one. Either is as well spread as `group`.
+    /// Returns the smallest group whose disks can all take the data, or else a new one. Either is
+    /// spread over zones and hosts as well as `group`.
     private func destination(for data: Footprint, from group: Layout.Group)
         -> BalanceStep.Destination?
     {

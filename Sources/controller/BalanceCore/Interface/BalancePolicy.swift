@@ -5,7 +5,7 @@ import KVBase
 public struct BalancePolicy: Hashable, Sendable {
     public enum Mode: Hashable, Sendable { case off, propose, auto }
 
-    /// The utilization, in thousandths, from which a node is worth copying data for at once.
+    /// The CPU utilization, in thousandths, from which data is copied at once to relieve a node.
     public var busyCPU: Int
     /// If set, a node that leads this many requests per second is busy, whatever its utilization.
     public var busyRate: Int?
@@ -23,9 +23,9 @@ public struct BalancePolicy: Hashable, Sendable {
     public var groupRateMax: Int?
     /// The size above which shards are split. Groups may differ by half of it.
     public var splitBytes = Int.max
-    /// An operator's rebalance is running, whatever the modes are.
+    /// Whether an operator's rebalance is running, whatever the modes are.
     public var isRebalancing = false
-    /// An operator has paused a step. It may stay so for days, so nothing waits for it.
+    /// Whether an operator has paused a step. It may stay paused for days, so nothing waits for it.
     public var hasPausedStep = false
     /// How many more splits and shard moves may start now.
     public var shardSlots = Int.max

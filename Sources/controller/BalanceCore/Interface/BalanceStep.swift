@@ -5,7 +5,8 @@ import KVBase
 public struct BalanceStep: Hashable, Sendable {
     public enum Destination: Hashable, Sendable {
         case group(GroupID)
-        /// The controller chooses the members that are not named, and the leader if that is `.none`.
+        /// A group to be formed. The controller chooses the members that are not named, and the
+        /// leader if that is `.none`.
         case newGroup(members: [NodeID], leader: NodeID)
     }
 
@@ -15,22 +16,22 @@ public struct BalanceStep: Hashable, Sendable {
         case transferLeader(GroupID, to: NodeID)
         case moveReplica(GroupID, from: NodeID, to: NodeID)
         case moveShard(ShardID, to: Destination)
-        /// Both parts stay in the group.
+        /// Splits a shard, and leaves both parts in the group.
         case split(ShardID, at: Bytes)
-        /// An empty key leaves the cut to the controller, which takes the median.
+        /// Splits a shard and moves one side. With an empty key, the controller splits at the median.
         case splitAndMove(ShardID, at: Bytes, side: Side, to: Destination)
     }
 
     public var action: Action
-    /// The group that it changes or takes from.
+    /// The group that the step changes or takes a shard from.
     public var group: GroupID
-    /// The node that it relieves, as it was when the step was planned.
+    /// The node that the step relieves, with its load when the step was planned.
     public var node: NodeLoad
-    /// The load that it shifts or cuts off.
+    /// The load that the step moves or splits off.
     public var load: Load
-    /// Whether `BalancePolicy.relief` governs it, rather than `rebalance`.
+    /// Whether the mode `BalancePolicy.relief` governs the step, rather than `BalancePolicy.rebalance`.
     public var isRelief: Bool
-    /// The prediction for the round that it belongs to.
+    /// The prediction of the step's round.
     public var check: DecisionCheck
 }
 
@@ -39,7 +40,7 @@ public struct NodeLoad: Hashable, Sendable {
     public var id: NodeID
     /// Estimated CPU microseconds per second, as leader and as follower.
     public var cost: Int
-    /// Its cost per weight, in thousandths of the cluster's.
+    /// The node's cost per weight, in thousandths of the cluster's mean.
     public var imbalance: Int
 
     public init(id: NodeID, cost: Int, imbalance: Int) {
@@ -51,14 +52,14 @@ public struct NodeLoad: Hashable, Sendable {
 
 public struct RoundResult: Sendable {
     public var check: DecisionCheck
-    /// The prediction was too optimistic, but no layout is better than the one reached.
+    /// Whether the prediction was too optimistic, although no layout is better than the one reached.
     public var isLimitedByLoad = false
-    /// Its steps brought too little, or the load left before they paid off.
+    /// Whether the round's steps gained too little, or the load left before they paid off.
     var wasFutile: Bool
 }
 
 public struct BalanceOutput: Sendable {
-    /// To start or propose now. No two involve the same group.
+    /// The steps to start or propose now. No two involve the same group.
     public var steps: [BalanceStep] = []
     /// Rounds that just got their verdict.
     public var results: [RoundResult] = []

@@ -15,7 +15,7 @@ public struct DecisionCheck: Hashable, Sendable {
         case inconclusive = 3
     }
 
-    /// Shared by the steps of one round and its verdict.
+    /// Identifies the round, whose steps and verdict share it.
     public var id: UInt64
     public var before: UInt32
     public var expected: UInt32

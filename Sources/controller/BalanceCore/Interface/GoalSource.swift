@@ -9,7 +9,8 @@ public protocol GoalSource: ShardSource {
     /// All shards of the group whose size is known, idle ones included.
     func sizedShards(in group: GroupID) -> [LoadedShard]
     func division(of shard: ShardID) -> ShardDivision
-    /// Whether the group may take shards from one above `split.rate`. That is urgent, so its nodes need not be stable.
+    /// Whether the group may receive shards from one above `split.rate`. That is urgent, so its
+    /// nodes need not be stable.
     func takesRelief(_ group: GroupID) -> Bool
     /// A spare that may lead a new group.
     func spare() -> NodeID?
@@ -33,7 +34,7 @@ public struct ShardDivision: Sendable {
         case blocked(String)
     }
 
-    /// Nil if no split can help, which the remarks explain.
+    /// Where to split, or nil if no split can help, which `remarks` explains.
     public var cut: Cut?
     public var remarks: [String] = []
 

@@ -5,20 +5,20 @@ import KVBase
 public struct GoalStep: Sendable {
     public var goal: GoalName
     public var action: BalanceStep.Action
-    /// The group that it changes or takes from.
+    /// The group that the step changes or takes a shard from.
     public var group: GroupID
     public var reason = ""
     /// The load of the shard, or part of a shard, that the step moves.
     public var load = Load.zero
     var bytes = 0
-    /// Only for the cost goal, in place of a reason: the node that it relieves.
+    /// The node that a step of the cost goal relieves. Such a step has no `reason`.
     public var relieved: NodeLoad?
-    /// Only for the space goal: writes will fail soon, so the step waits for no quiet period.
+    /// Whether this is a step of the space goal for a disk that will soon be full, and so waits for no quiet period.
     public var isUrgent = false
-    /// Only for the space goal: the disks of the receiving node that may take the replica.
+    /// For a step of the space goal, the disks of the receiving node that may take the replica.
     public var disks: [Int] = []
 
-    /// Nil for a step that affects no other existing group or node.
+    /// The change that other goals may object to, or nil if the step affects no other existing group or node.
     var change: LayoutChange? {
         switch (action, action.destination) {
         case (.transferLeader(_, let to), _): .leader(group, to: to)
@@ -39,7 +39,7 @@ extension GoalStep {
 
 public enum StepResponse: Hashable, Sendable {
     case stop
-    /// The step is ruled out for a reason that the operator need not be told.
+    /// The step is ruled out, for a reason that is not reported to the operator.
     case skip
     /// Like `skip`, but nothing was planned, so it does not count towards a goal's limit of attempts.
     case held
@@ -53,7 +53,7 @@ public struct Impasse: Hashable, Sendable {
     public var obstacle: String
 }
 
-/// What goals judge.
+/// A change of the layout that each goal may object to.
 public enum LayoutChange: Sendable {
     case leader(GroupID, to: NodeID)
     case replica(GroupID, from: NodeID, to: NodeID)

@@ -41,7 +41,7 @@ public struct Load: Hashable, Sendable {
 }
 
 extension Int {
-    /// Multiplies by a fraction, by default in thousandths, without overflow. Zero if `whole` is.
+    /// Multiplies by `part / whole`, by default in thousandths, without overflow. Returns 0 if `whole` is 0.
     func scaled(_ part: Int, of whole: Int = 1_000) -> Int {
         guard whole != 0 else { return 0 }
         let (product, overflows) = multipliedReportingOverflow(by: part)

@@ -7,11 +7,11 @@ public struct LoadSnapshot: Sendable {
         public var id: NodeID
         /// Relative capacity, in any unit.
         public var weight: Int
-        /// Equal numbers mean the same failure domain.
+        /// The node's zone and host. Equal numbers mean the same failure domain.
         public var zone: Int
         public var host: Int
-        /// False for a node that is down, unsettled, on probation or in maintenance. Such a node
-        /// does not count towards the mean.
+        /// Whether the node may lead groups. It may not while down, unstable, on probation or in
+        /// maintenance, and then does not count towards the mean.
         public var mayLead = true
         /// Whether it may get new replicas.
         public var mayReceive = true
@@ -21,17 +21,18 @@ public struct LoadSnapshot: Sendable {
         public var cpu: Int?
         /// The CPU that it may use for requests, in thousandths of one core.
         public var cpuLimit = 1_000
-        /// Its weight for the count of replicas, where 0 asks for it to be emptied. Nil while its count is left alone.
+        /// The node's weight for balancing replica counts, where 0 asks for it to be emptied. It is
+        /// nil while the node is left out of that.
         public var replicaWeight: Int?
         /// Like `mayReceive`, but without the waiting times and limits of balancing by cost.
         public var takesReplicas = true
         /// Whether the node's clock is ahead. It then takes replicas, but cannot lead a new group.
         public var isClockAhead = false
-        /// The groups that it leads once the transfers under way are done.
+        /// The number of groups that the node leads once the running transfers are done.
         public var leaders = 0
         /// The number of shards that are moving to groups that it leads.
         public var incomingMoves = 0
-        /// It may have more busy shards than its report names.
+        /// Whether the node's load report is full, so that it may have busy shards that are not listed.
         public var isReportFull = false
 
         public init(id: NodeID, weight: Int, zone: Int, host: Int) {
@@ -45,13 +46,13 @@ public struct LoadSnapshot: Sendable {
 
     public struct Group: Sendable {
         public var id: GroupID
-        /// Shards move only between groups with the same number.
+        /// Identifies the group's engine and replica count. Shards move only between groups with the same number.
         public var kind: Int
         public var members: [NodeID]
-        /// Nil during an election, and always for a leaderless group.
+        /// The leader's node. It is nil during an election, and always for a leaderless group.
         public var leader: NodeID?
         public var bytes: Int
-        /// As last reported, not smoothed. Nil without a recent report.
+        /// The load as last reported, not smoothed. It is nil without a recent report.
         public var load: Load?
         public var isLeaderless = false
         /// Whether any operation or leader transfer involves the group. Proposals do not count.
@@ -62,15 +63,16 @@ public struct LoadSnapshot: Sendable {
         public var mayMoveReplica = true
         /// Bytes of shards that it can take; nil if it may take none.
         public var freeSpace: Int? = .max
-        /// Groups with the same number share their disks, so shards move between them without copying.
-        /// Nil if every move of this group copies.
+        /// Identifies the group's disks. Shards move without copying between groups with the same
+        /// number. It is nil if every move of this group copies.
         public var diskSet: Int?
         public var shardCount = 0
-        /// Unlike `bytes`, without former shards and guesses. Nil unless it has a leader that has counted them.
+        /// The measured size of the group's shards. Unlike `bytes`, it excludes former copies and
+        /// guesses. It is nil until a leader has measured them.
         public var shardBytes: Int?
-        /// It has all its replicas.
+        /// Whether the group has all its replicas.
         public var isComplete = true
-        /// Set by an earlier goal that keeps the group's shards for itself.
+        /// Why the group's shards must not be split or moved, if an earlier goal has reserved them.
         var shardObstacle: Obstacle?
 
         public init(
@@ -85,9 +87,9 @@ public struct LoadSnapshot: Sendable {
         }
     }
 
-    /// In order of ids, without spares.
+    /// The nodes other than spares, in order of ID.
     public var nodes: [Node]
-    /// In order of ids, idle ones included.
+    /// All groups, including idle ones, in order of ID.
     public var groups: [Group]
     public var policy: BalancePolicy
 

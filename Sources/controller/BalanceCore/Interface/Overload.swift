@@ -7,13 +7,13 @@ public enum Obstacle: Hashable, Sendable {
     case hotKey(ShardID, share: Int)
     /// Keys are accessed in order, as by an appending writer.
     case sequentialKeys(ShardID)
-    /// `_keys` is kept together.
+    /// The keyspace table `_keys` must stay in one group.
     case keyspace(ShardID)
     /// The shard's table is kept together because it serves transactions over several records.
     case transactions(ShardID)
     /// The shard changed recently, or an operator stopped work on it.
     case held(ShardID)
-    /// No cut is known that divides the shard's load.
+    /// No known split key divides the shard's load.
     case indivisible(ShardID)
     /// A `split.rate` that the operator has set decides what happens to the shard.
     case splitRate
@@ -22,7 +22,7 @@ public enum Obstacle: Hashable, Sendable {
     /// A round is relieving the node, or measuring the result.
     case inProgress
     case budget
-    /// An earlier round did not bring what it predicted.
+    /// Balancing pauses, because an earlier round did not achieve what it predicted.
     case backoff(until: Instant)
     case modeOff
     case awaitingApproval
@@ -34,7 +34,7 @@ public enum Obstacle: Hashable, Sendable {
 
 public struct Overload: Hashable, Sendable {
     public var node: NodeLoad
-    /// In thousandths of the CPU that the node may use: measured if known, otherwise estimated.
+    /// The node's CPU use, in thousandths of what it may use. It is measured if possible, and otherwise estimated.
     public var utilization: Int
     public var since: Instant
     public var obstacle: Obstacle

@@ -6,17 +6,17 @@ import KVBase
 public protocol ShardSource {
     /// The shards that are in the group now and whose load is reported or estimated.
     func shards(in group: GroupID) -> [LoadedShard]
-    /// Asked only for shards that might be split.
+    /// Returns where in the shard its load and bytes fall. It is called only for shards that might be split.
     func keys(of shard: ShardID) -> KeyProfile
 }
 
 public struct LoadedShard: Sendable {
     public var id: ShardID
     public var epoch: Epoch
-    /// As last reported, not smoothed.
+    /// The load as last reported, not smoothed.
     public var load: Load
     public var bytes: Int
-    /// False while `load` is from before the shard's last split or move.
+    /// Whether `load` was measured after the shard's last split or move.
     public var isMeasured = true
     /// Why it may not move; nil if it may.
     public var moveObstacle: Obstacle?
@@ -45,11 +45,11 @@ public struct KeyProfile: Sendable {
         }
     }
 
-    /// Valid cuts in key order, including those just before and just after the hottest key.
+    /// The valid split keys in order, including those just before and just after the hottest key.
     public var cuts: [Cut]
     /// The share of the hottest key; 0 if none stands out.
     public var hotKeyShare: Int
-    /// Keys are accessed in order, so the load moves on towards the end of the shard.
+    /// Whether keys are accessed in order, so that the load moves on towards the end of the shard.
     public var isSequential: Bool
 
     public init(cuts: [Cut] = [], hotKeyShare: Int = 0, isSequential: Bool = false) {

@@ -13,20 +13,20 @@ public struct SpaceReport: Sendable {
     /// One data directory.
     public struct Disk: Sendable {
         public var id: DiskID
-        /// Equal for disks of a node that share a file system; 0 if unknown.
+        /// Identifies the file system, which several disks of a node may share. It is 0 if unknown.
         public var fileSystem: UInt64 = 0
         /// The size of the file system.
         public var totalBytes: Int
         public var freeBytes: Int
         /// The size of the node's own files.
         public var dataBytes: Int
-        /// What running copies have yet to bring.
+        /// The bytes that running copies have yet to write to the disk.
         public var awaitedBytes = 0
-        /// It already refuses writes, which is a case for repair.
+        /// Whether the disk already refuses writes, which is a case for repair.
         public var isFull = false
         public var takesReplicas = true
         public var isSpare = false
-        /// A copy to it is running, or a repair waits for it.
+        /// Whether a copy to the disk is running, or a repair waits for it.
         public var isReceiving = false
         /// The groups whose replica or shard a running or proposed operation takes off it.
         public var leaving: [GroupID] = []
@@ -44,10 +44,10 @@ public struct SpaceReport: Sendable {
         public var disks: [DiskID]
         /// The size of the records in the group's own shards.
         public var bytes: Int
-        /// False while `bytes` is a guess.
+        /// Whether `bytes` was measured rather than guessed.
         public var isCounted = true
         public var shardCount = 1
-        /// A shard is moving into or out of it, so a change of `bytes` is no growth.
+        /// Whether a shard is moving into or out of the group, so that a change of `bytes` is not growth.
         public var isExchanging = false
 
         public init(id: GroupID, disks: [DiskID], bytes: Int) {
@@ -62,7 +62,7 @@ public struct SpaceReport: Sendable {
     public var groups: [Group]
     /// Bytes per second at which replicas are copied; nil if unknown.
     public var copyRate: Int?
-    /// How long a disk must be crowded before data leaves it without haste.
+    /// How long a disk must be crowded before data is moved off it, unless that is urgent.
     public var sustain: Nanoseconds
 
     public init(disks: [Disk], groups: [Group], sustain: Nanoseconds) {

@@ -9,7 +9,7 @@ struct Permits: Sendable {
         case next
         /// All moves, including those whose cuts are not known yet.
         case forecast
-        /// All moves that can be spelled out now.
+        /// All moves that can be listed now, for the plan of an operator's rebalance.
         case script
     }
 
@@ -17,7 +17,7 @@ struct Permits: Sendable {
     var leaders = true
     var replicas = true
     var shards = true
-    /// Without it only whole shards move.
+    /// Whether shards may be split. Otherwise only whole shards move.
     var splits = true
     var shardSlots = Int.max
     var replicaSlots = Int.max
@@ -26,7 +26,7 @@ struct Permits: Sendable {
 }
 
 struct CostSearch {
-    /// Bound the work of one plan. What they cut off is left to the next.
+    /// These limits bound the work of one plan. The remaining moves are left to the next.
     private static let searchesMax = 1_024
     private static let sourcesMax = 4
     private static let receiversMax = 6
@@ -136,7 +136,8 @@ struct CostSearch {
         return Array(groups.prefix(Self.sourcesMax))
     }
 
-    /// Whether a group that the node leads may soon offer something cheaper than the last resort.
+    /// Whether a group that the node leads is waiting for reports, after which it may allow a
+    /// cheaper move than the last resort.
     private func awaitsMeasurement(_ node: Int) -> Bool {
         layout.nodes[node].groups.contains {
             layout.groups[$0].leader == node && catalog.isPending(layout.groups[$0].id)
@@ -204,7 +205,7 @@ struct CostSearch {
             .scaled(1_000, of: layout.mean)
     }
 
-    /// What keeps the largest part of the node's load where it is.
+    /// Returns what prevents moving the largest part of the node's load.
     mutating func obstacle(on node: Int) -> Obstacle {
         var worst = (cost: layout.nodes[node].cost / 4, obstacle: Obstacle.noEligibleNode)
         for source in sources(on: node) {

@@ -2,20 +2,20 @@
 
 import KVBase
 
-/// Nodes and groups are addressed by index. A node's *level* is its cost scaled to the mean weight, so
-/// levels are comparable between nodes.
+/// A model of the nodes and groups, which are addressed by index. A node's *level* is its cost
+/// scaled to the mean weight, so levels are comparable between nodes.
 struct Layout: Sendable {
     struct Node: Sendable {
         var facts: LoadSnapshot.Node
-        /// In thousandths of the mean.
+        /// The node's capacity, in thousandths of the mean.
         var weight: Int
         var cost = 0
         var leaderCost = 0
         var leaderRequests = 0
         var cpu: CPUAverage?
-        /// In thousandths of the CPU that it may use. Planned steps do not change it.
+        /// The node's CPU use, in thousandths of what it may use. Planned steps do not change it.
         var utilization = 0
-        /// No data is copied to relieve it.
+        /// Whether copying data to relieve this node is ruled out.
         var isSpared = false
         /// The standard error of its level.
         var error = 0
@@ -28,9 +28,9 @@ struct Layout: Sendable {
         var load: Load
         var members: [Int]
         var leader: Int?
-        /// A step of the plan forms it.
+        /// Whether the group exists only in the plan.
         var isPlanned = false
-        /// Busy with an operation that is not the balancer's, and may take any time.
+        /// Whether the group is busy with an operation that the balancer did not start, and that may take any time.
         var isTaken = false
         var isBursty = false
 
@@ -48,11 +48,11 @@ struct Layout: Sendable {
     private(set) var mean = 0
     /// The level to which nodes are filled: the mean, unless that would spread a small load thinly.
     private(set) var target = 1
-    /// The part of `target` that falls to leading.
+    /// The part of `target` that is leader cost.
     private(set) var leaderTarget = 1
-    /// Per second, in all groups.
+    /// The requests per second of all groups.
     private(set) var requests = 0
-    /// Set for each planner, because it is renewed less often than the rest.
+    /// The disk space. It is set for each planner, because it is updated less often than the rest.
     var space = SpaceMap()
     private var lightLevel = Thresholds.lightCost
     private var nodeIndices: [NodeID: Int] = [:]
@@ -161,7 +161,8 @@ struct Layout: Sendable {
             .filter { groups[$0].load.leader > target / 4 }.map { groups[$0].id }
     }
 
-    /// Later goals may shift this much cost freely, so the cost goal transfers only clearly more.
+    /// A cost too small to matter. Later goals may shift this much freely, so the cost goal
+    /// transfers only clearly more.
     var negligible: Int { target / 600 }
 
     var isBursty: Bool { eligible.contains { nodes[$0].isBursty && level($0) > target / 2 } }
@@ -176,7 +177,7 @@ struct Layout: Sendable {
             1_000, of: max(target - leaderTarget, target / 20))
     }
 
-    /// Whether the latest reports bear out the node's estimate, which can outlast a load that has ended.
+    /// Whether the latest reports confirm the node's estimated cost, which can outlast a load that has ended.
     func isConfirmed(_ node: Int) -> Bool {
         let reported = nodes[node].groups.reduce(0) { sum, index in
             let load = groups[index].facts.load ?? .zero
@@ -190,7 +191,7 @@ struct Layout: Sendable {
         return facts.mayLead && facts.mayReceive && facts.freeSpace >= bytes
     }
 
-    /// How much a replica on `node` would share with `others`. One zone outweighs all hosts.
+    /// Scores the zones and hosts that a replica on `node` would share with `others`. One zone outweighs all hosts.
     func overlap(of node: Int, with others: [Int]) -> Int {
         others.reduce(0) { sum, other in
             sum + (nodes[node].facts.zone == nodes[other].facts.zone ? 16 : 0)
@@ -198,7 +199,7 @@ struct Layout: Sendable {
         }
     }
 
-    /// Whether the group's replica can go from one node to the other, and its zones and hosts stay as far apart.
+    /// Whether the group's replica can move between the two nodes without sharing more zones or hosts.
     func keepsSpread(_ group: Group, from: Int, to: Int) -> Bool {
         let others = group.members.filter { $0 != from }
         return !group.members.contains(to)
@@ -214,7 +215,7 @@ struct Layout: Sendable {
 
     // MARK: Changes
 
-    /// Limits the room of nodes and groups to their headroom.
+    /// Limits the free space of nodes and groups to what they can take without crowding a disk.
     mutating func withholdCrowdedDisks() {
         guard !space.volumes.isEmpty else { return }
         let isEmptying = nodes.contains { $0.facts.replicaWeight == 0 && !$0.groups.isEmpty }
@@ -261,7 +262,7 @@ struct Layout: Sendable {
         if let index = index(of: node) { nodes[index].facts.mayReceive = false }
     }
 
-    /// With `occupies`, the groups involved are busy afterwards.
+    /// Changes the model as the step would. With `occupies`, the groups involved are busy afterwards.
     mutating func apply(_ step: PlannedStep, occupies: Bool) {
         guard let source = index(of: step.group) else { return }
         if occupies { groups[source].facts.isBusy = true }

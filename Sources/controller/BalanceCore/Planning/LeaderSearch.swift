@@ -12,8 +12,8 @@ struct LeaderSearch {
     let layout: Layout
     let node: Int
 
-    /// The best transfer or, failing that, the best pair in which the receiver passes another group
-    /// on or back, or else a longer chain.
+    /// Returns the best single transfer. Failing that, it returns the best pair in which the
+    /// receiver gives up another group, or else a longer chain.
     func best() -> Move? {
         let firsts = transfers(from: node)
         return best(of: firsts.map { [$0] })
@@ -23,8 +23,8 @@ struct LeaderSearch {
                 }) ?? chain()
     }
 
-    /// Breadth first, to a node with room through nodes that each pass on about as much as they get.
-    /// The far end goes first, so that no node has both groups in between.
+    /// Searches breadth first for a chain of transfers to a node with spare capacity, in which each node passes on
+    /// about as much as it gets. The last transfer runs first, so that no node has both groups in between.
     private func chain() -> Move? {
         guard layout.level(node) > layout.target.scaled(Thresholds.start) else { return nil }
         let limit = (layout.level(node) + layout.target) / 2
@@ -44,7 +44,7 @@ struct LeaderSearch {
         return nil
     }
 
-    /// What a transfer of the group shifts.
+    /// Returns the cost that a leader transfer of the group moves between nodes.
     private func cost(of group: Int) -> Int {
         layout.groups[group].load.leader - layout.groups[group].load.follower
     }

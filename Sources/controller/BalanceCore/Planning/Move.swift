@@ -23,12 +23,12 @@ struct Move: Sendable {
     /// The node that the move relieves.
     var node: NodeLoad
     var steps: [PlannedStep]
-    /// Useful relief per byte, comparable between copies that relieve the same node.
+    /// The useful relief per copied byte. It is comparable between moves that relieve the same node.
     var merit = 0
     var piece: Piece?
     var cutsTail = false
-    /// Set if the piece is finer than any known cut. This split in place is then started instead of
-    /// `steps`, which only stand for what finer samples will allow.
+    /// A split in place that is started instead of `steps`, if the piece is smaller than any known
+    /// split key allows. `steps` then only predict what finer samples will allow.
     var refinement: PlannedStep?
 
     /// The leader cost that it shifts.

@@ -50,7 +50,8 @@ struct PieceSearch {
         return change.scaled(1_000, of: load.leader)
     }
 
-    /// The leader cost to take from this shard. The receiver's figure assumes the whole group's share of writes.
+    /// Returns the leader cost to take from this shard. `receiver.wanted` is adjusted, because it
+    /// assumes the whole group's share of writes.
     private func wanted(of shard: ShardModel) -> Int {
         guard filling != .share, source.leader == node else { return receiver.wanted }
         func limit(_ node: Int) -> Int {
@@ -60,10 +61,11 @@ struct PieceSearch {
         return max(1, min(limit(node), limit(receiver.leader)))
     }
 
-    /// A piece may exceed what is wanted by a little, which saves a second move.
+    /// Returns the largest acceptable piece. It may exceed `wanted` a little, which saves a second move.
     private func costMax(_ wanted: Int) -> Int { wanted + min(wanted / 2, layout.target / 30) }
 
-    /// A piece that looks only a little denser than its shard has probably just drawn more samples.
+    /// Returns the size by which a piece is ranked. Small deviations from the shard's average
+    /// density are ignored, because such a piece has probably just drawn more samples.
     private static func rankedBytes(of piece: Piece, in whole: (cost: Int, bytes: Int)) -> Int {
         let even = whole.bytes.scaled(piece.cost, of: whole.cost)
         return min(max(even, piece.bytes.scaled(2, of: 3)), piece.bytes.scaled(3, of: 2))

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// The ways of filling nodes, in the order in which they are tried.
+/// The strategies for deciding how much load a node receives, in the order in which they are tried.
 enum Filling: CaseIterable {
     /// Gives each node its share of the leader cost. That leaves room for the follower cost that later
     /// steps add, so that no data has to move twice.
@@ -14,7 +14,7 @@ enum Filling: CaseIterable {
 }
 
 struct Receiver {
-    /// Nil if it has to be formed.
+    /// The group's index in the layout, or nil if it has to be formed.
     var group: Int?
     var members: [Int]
     var leader: Int
@@ -22,7 +22,7 @@ struct Receiver {
     var wanted = 0
     var bytesMax: Int
     var requestsMax: Int
-    /// It shares the source's disks, so a move to it copies nothing.
+    /// Whether the group shares the source's disks, so that a move to it copies nothing.
     var isHandover = false
 }
 
@@ -37,8 +37,8 @@ struct ReceiverSearch {
     let filling: Filling
     let permits: Permits
 
-    /// Best first. Groups that are busy come last, as they would have to be waited for. Of the
-    /// others, those that need no copy come first.
+    /// Returns the possible receivers, best first. Busy groups come last, because they would have
+    /// to be waited for. Of the others, those that need no copy come first.
     func receivers() -> [Receiver] {
         let rooms = layout.eligible.map { (node: $0, room: room(on: $0)) }
             .filter { $0.node != node && $0.room > 0 && layout.nodes[$0.node].facts.mayLead }
@@ -155,7 +155,7 @@ struct ReceiverSearch {
 
     // MARK: Candidates
 
-    /// Groups that the node leads; failing those, idle ones that it could lead; failing those, a new one.
+    /// Returns the usable groups that the node leads, or else idle ones that it could lead, or else a new one.
     private func candidates(ledBy leader: Int, _ followers: inout Followers?) -> [Receiver] {
         let usable = layout.nodes[leader].groups.compactMap { existing($0, ledBy: leader) }
         let led = usable.filter { $0.group.map { layout.groups[$0].leader } == leader }
@@ -193,7 +193,8 @@ struct ReceiverSearch {
             requestsMax: requests, isHandover: sharesDisks(group))
     }
 
-    /// Spreads over failure domains first, then over load. `followers` caches what is the same for all leaders.
+    /// Chooses the members of a new group, by failure domain first and then by load. `followers`
+    /// caches the candidates, which are the same for all leaders.
     private func newGroup(ledBy leader: Int, _ followers: inout Followers?) -> Receiver? {
         let bytes = source.facts.bytes.scaled(
             layout.target / 2, of: max(layout.target, source.load.leader))
@@ -224,8 +225,8 @@ struct ReceiverSearch {
             .map { (node: $0, burden: burden(on: $0) + (full.contains($0) ? layout.target : 0)) }
     }
 
-    /// The nodes that will have their share of the replicas once every node leads a group. Given more, they would
-    /// have a whole replica copied away for `ReplicaCountGoal`.
+    /// Returns the nodes that will have their share of the replicas once every node leads a group.
+    /// If they got more, `ReplicaCountGoal` would copy a whole replica away again.
     private func nodesWithEnoughReplicas() -> Set<Int> {
         let toLead = Set(layout.eligible).subtracting(layout.groups.lazy.compactMap(\.leader))
         let replicas =
@@ -239,8 +240,8 @@ struct ReceiverSearch {
             })
     }
 
-    /// Ranks followers. Those that lead nothing yet come first among equals: otherwise the last node to
-    /// get a group would be left to follow itself.
+    /// Scores a node as a follower of a new group, where lower is better. Among equals, nodes that lead nothing yet
+    /// come first. Otherwise the last node to get a group would find no followers with spare capacity.
     private func burden(on other: Int) -> Int {
         guard filling == .share else {
             return layout.level(other)

@@ -5,7 +5,8 @@ import KVBase
 struct ShardCatalog {
     /// Only this many of a group's busiest shards are considered for splits.
     private static let dividedMax = 8
-    /// With this many shards named, the rest of a group's load is in shards that the report left out.
+    /// If a report lists this many shards of a group, the rest of its load is taken to be in shards
+    /// that the report left out.
     private static let crowd = 16
 
     private let source: any ShardSource
@@ -43,7 +44,7 @@ struct ShardCatalog {
         models[piece.group]? += shard.removing(piece)
     }
 
-    /// Reports give the proportions between shards, the group's estimate gives the scale.
+    /// Models a group's shards. Their reports give the proportions, and the group's estimate gives the scale.
     private mutating func fetch(_ group: Layout.Group) -> [ShardModel] {
         let shards = source.shards(in: group.id).filter { $0.load.leader > 0 }
             .sorted { ($1.load.leader, $0.id) < ($0.load.leader, $1.id) }

@@ -9,22 +9,22 @@ struct ShardModel: Sendable {
         /// The segment's cost on the leader.
         var cost: Int
         var bytes: Int
-        /// Why finer samples would not divide it; nil if they might.
+        /// Why the segment cannot be divided, or nil if finer samples might divide it.
         var obstacle: Obstacle?
     }
 
-    /// `.none` for a shard that exists only in a forecast.
+    /// The shard's ID, or `.none` for one that exists only in a forecast.
     var id: ShardID
-    /// Gives the proportions of leader cost, follower cost and requests.
+    /// The shard's load, which gives the proportions of leader cost, follower cost and requests.
     var mix: Load
     var segments: [Segment]
     var moveObstacle: Obstacle?
-    /// The last segment takes the writes of an appending writer.
+    /// Whether the last segment, the *tail*, receives the writes of an appending writer.
     var hasTail = false
 
     var cost: Int { segments.reduce(0) { $0 + $1.cost } }
 
-    /// Unsplit, with a load that has been scaled to the estimate of its group.
+    /// Models a shard as one segment. Its load must be scaled to the estimate of its group.
     init(_ shard: LoadedShard) {
         id = shard.id
         mix = shard.load
@@ -34,7 +34,7 @@ struct ShardModel: Sendable {
         ]
     }
 
-    /// `isYoung`: more samples may yet reveal cuts.
+    /// Divides the shard into segments at the known split keys. `isYoung` means that more samples may yet reveal some.
     mutating func divide(by keys: KeyProfile, isYoung: Bool) {
         let whole = segments[0]
         var lower = KeyProfile.Cut(key: [], loadBelow: 0, bytesBelow: 0)
@@ -57,8 +57,8 @@ struct ShardModel: Sendable {
         }
     }
 
-    /// Samples of an appending writer are out of date when they arrive: only the last cut still
-    /// separates the tail from the rest.
+    /// Divides a shard that is appended to into its tail and the rest. Only the last split key is
+    /// used, because samples of an appending writer are out of date when they arrive.
     mutating func divide(tailShare: Int, at cut: KeyProfile.Cut?) {
         segments[0].obstacle = .sequentialKeys(id)
         // A tail that has just moved is not cut off again.
@@ -70,7 +70,8 @@ struct ShardModel: Sendable {
         hasTail = true
     }
 
-    /// Such a piece is far smaller than the few known quantiles of the shard's bytes can show.
+    /// Whether the piece is just a hot key. It is then far smaller than the few known quantiles of
+    /// the shard's bytes can show.
     func isHotKey(_ piece: Piece) -> Bool {
         guard case .hotKey = segments[piece.range.lowerBound].obstacle else { return false }
         return piece.range.count == 1 && segments.count > 1

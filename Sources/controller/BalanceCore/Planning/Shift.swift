@@ -1,14 +1,14 @@
 // How a step changes the cost of each node, and whether that is an improvement.
 
 struct Shift {
-    /// Keeps sums from overflowing where a level dwarfs the target.
+    /// Caps each term of `gain`, so that the sum cannot overflow where a level dwarfs the target.
     private static let termMax = 1 << 54
 
     private(set) var changes: [(node: Int, cost: Int)] = []
 
     init() {}
 
-    /// `load` leaves a group for these members.
+    /// Describes the move of `load` from a group to one with these members.
     init(_ load: Load, from source: Layout.Group, to members: [Int], leader: Int?) {
         changes.reserveCapacity(2 * members.count)
         for node in source.members {
@@ -49,12 +49,12 @@ struct Shift {
         return max(0, slope.scaled(1_000, of: curvature))
     }
 
-    /// The highest level among the nodes that get more.
+    /// Returns the highest resulting level among the nodes whose cost rises.
     func peak(in layout: Layout) -> Int {
         changes.reduce(0) { $1.cost > 0 ? max($0, layout.level($1.node, adding: $1.cost)) : $0 }
     }
 
-    /// Whether `node`, and every node that gets more, ends more than `margin` below its present level.
+    /// Whether `node`, and every node whose cost rises, ends more than `margin` below the present level of `node`.
     func relieves(_ node: Int, by margin: Int, in layout: Layout) -> Bool {
         max(peak(in: layout), layout.level(node, adding: self[node])) + margin < layout.level(node)
             && gain(in: layout) > 0

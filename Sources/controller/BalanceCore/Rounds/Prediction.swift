@@ -5,27 +5,27 @@ import KVBase
 struct Prediction: Sendable {
     /// Copies pay off once they have spared the busiest node a whole share of the load for this long.
     private static let payoffMin = Nanoseconds.seconds(20)
-    /// In thousandths of a share. A smaller gain counts as this much, which bounds the payoff time.
+    /// The smallest gain that is assumed, in thousandths of a node's share of the load. It bounds the payoff time.
     private static let gainMin = 125
-    /// In microseconds per second: by how much the CPU times of idle nodes differ.
+    /// How much the CPU times of idle nodes differ, in microseconds per second.
     private static let idleScatter = 3_000
 
     let check: DecisionCheck
     let madeAt: Instant
     /// The nodes whose load the round changes.
     let affected: [NodeID]
-    /// The imbalance of the busiest affected node. One that the round cannot help would mask a
-    /// failure on the others.
+    /// The imbalance of the busiest affected node. It is judged separately, because a node that the
+    /// round cannot help would mask a failure on the others.
     private let affectedImbalance: (before: Int, expected: Int)
-    /// Clients that waited for a saturated node send more once it is relieved.
+    /// Whether the load is expected to grow, because clients of a saturated node send more once it is relieved.
     private let expectsGrowth: Bool
     private let initialCost: Int
-    /// The total load that it assumes.
+    /// The total load that the prediction assumes.
     private var assumed = (cost: 0, requests: 0)
-    /// A load that moves on sooner than this was not worth following.
+    /// How long the load must stay where it is for the round's copies to pay off.
     let payoffTime: Nanoseconds
-    /// Whether the load moved on that soon. The history keeps only a node's last change, so this is
-    /// noted at once.
+    /// Whether the load changed within `payoffTime`. The history keeps only a node's last change,
+    /// so this is recorded at once.
     private(set) var wasOutrun = false
 
     init(_ forecast: Forecast, id: UInt64, now: Instant) {
@@ -42,7 +42,8 @@ struct Prediction: Sendable {
         observe(before, now: now)
     }
 
-    /// Reports of a load that has just begun still rise when the round starts. That is no change.
+    /// Raises the assumed load while the reports of a new load are still rising, so that this does
+    /// not count as a change.
     mutating func observe(_ layout: Layout, now: Instant) {
         guard now - madeAt <= LoadEstimates.lag else { return }
         assumed = (max(assumed.cost, Self.cost(layout)), max(assumed.requests, layout.requests))
@@ -69,7 +70,7 @@ struct Prediction: Sendable {
             || affected.contains { changes.loadChange(of: $0, since: madeAt) != nil }
     }
 
-    /// For a round that ends before it is measured.
+    /// Returns the result of a round that ends before it is measured.
     func abandoned(in layout: Layout) -> RoundResult {
         result(
             .inconclusive, measured: layout.cpuImbalance(\.recent).imbalance, wasFutile: wasOutrun)
@@ -83,12 +84,13 @@ struct Prediction: Sendable {
             && (!isBursty || cpu.mean * 2 >= layout.mean)
     }
 
-    /// `best` is the imbalance that load which cannot be divided leaves in any layout.
+    /// Compares the measured imbalance with the prediction. `best` is the lowest imbalance that the
+    /// indivisible load allows in any layout.
     func verdict(in layout: Layout, _ changes: ChangeHistory, best: Int) -> RoundResult {
         let cpu = layout.cpuImbalance(\.long)
         let nodes = affected.compactMap { layout.index(of: $0) }
         let noise = (nodes.map { layout.nodes[$0].error }.max() ?? 0).scaled(2_000, of: layout.mean)
-        /// Three quarters of the predicted gain suffice.
+        /// Returns the highest imbalance that counts as success. Three quarters of the predicted gain suffice.
         func limit(before: Int, expected: Int, margin: Int) -> Int {
             expected + max(margin, min(before - expected, expected) / 4) + noise
         }

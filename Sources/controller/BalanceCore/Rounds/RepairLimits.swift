@@ -6,7 +6,7 @@ import KVBase
 struct CopyBudget: Sendable {
     private static let period = Nanoseconds.seconds(3_600)
 
-    /// Copies that end within a minute share an entry.
+    /// The bytes of recent copies. Those that end within a minute share an entry.
     private var entries: [(expiry: Instant, bytes: Int)] = []
 
     var used: Int { entries.reduce(0) { $0 + $1.bytes } }
@@ -24,14 +24,16 @@ struct CopyBudget: Sendable {
     mutating func expire(now: Instant) { entries.removeAll { now >= $0.expiry } }
 }
 
-/// For each node, a pause that grows with every round that fails to deliver, and ends when its problem is a new one.
+/// Pauses balancing for each node after a round that failed its prediction. The pause grows with
+/// each failure, and ends early if the load or the capacity changes.
 struct Backoff: Sendable {
     private static let first = Nanoseconds.seconds(60)
     private static let longest = Nanoseconds.seconds(3_600)
-    /// From this many futile rounds on, or once a load has outrun a round, a new load must last to end the pause.
+    /// After this many futile rounds, or one whose load changed before it paid off, only a lasting
+    /// new load ends the pause.
     private static let futileMax = 3
-    /// A round that was of use for this long shows that the load has calmed down. Some changes go unnoticed, so a
-    /// shorter one does not.
+    /// A round whose result has lasted this long shows that the load is stable. A shorter one does
+    /// not, because some changes go unnoticed.
     private static let calmTime = Nanoseconds.seconds(60)
 
     private struct Entry: Sendable {
@@ -123,7 +125,8 @@ struct RefusedSteps: Sendable {
         entries.last { $0.step.node.id == node }.map { .refused($0.reason) }
     }
 
-    /// A failed move is blamed on its destination first, and on its shard the second time.
+    /// Keeps a plan from repeating the steps. A failed move is blamed on its destination first, and
+    /// on its shard the second time.
     func restrict(_ layout: inout Layout, _ catalog: inout ShardCatalog) {
         var suspects: Set<ShardID> = []
         for (step, reason, _) in entries {

@@ -2,19 +2,19 @@
 
 import KVBase
 
-/// One round of balancing, in passes. Cuts come from a few hundred samples, so the first pass
+/// One round of balancing, in passes. Split keys come from a few hundred samples, so the first pass
 /// misses by some percent, and later ones correct that.
 struct Round: Sendable {
     enum Phase: Sendable { case acting, settling, measuring }
 
     private static let passesMax = 8
-    /// For this long a pass plans on the loads that it started with. Reports of a new load are still
-    /// rising then, and not at the same pace for all groups.
+    /// How long a pass plans on the loads that it started with, which are in `ledger`. Reports of a
+    /// new load are still rising then, and not at the same rate for all groups.
     private static let ledgerTime = Nanoseconds.seconds(15)
     private static let restTime = Nanoseconds.seconds(20)
-    /// The counts of few requests need this long to become precise enough for a correction.
+    /// How long low request rates must be measured to be precise enough for a correction.
     private static let slowMeasurement = Nanoseconds.seconds(60)
-    /// The CPU time of nodes can confirm a prediction much sooner.
+    /// How long the CPU time of nodes is measured before it can confirm a prediction.
     private static let confirmationTime = Nanoseconds.seconds(15)
 
     let urgency: Urgency
@@ -26,22 +26,24 @@ struct Round: Sendable {
     private var phaseStart: Instant
     private var lastActivity: Instant
     private var passes = 0
-    /// The last pass rested on a slow measurement.
+    /// Whether the last pass followed a measurement of `slowMeasurement` or longer.
     private var wasPassSlow = false
-    /// Its verdict is published. It stays open only to correct what a longer measurement shows.
+    /// Whether the verdict is published. The round then stays open only to correct what a longer measurement shows.
     private(set) var isConfirmed = false
     /// The sum of the nodes' excess over the target when the pass began, in thousandths of it.
     private var excess = 0
     /// By how much the pass was forecast to lower `excess`, and by shifting how much cost.
     private var promised = (relief: 0, cost: 0)
     private var shifted = 0
-    /// Kept for the whole round, since a measurement that starts in a pause sees no load at all.
+    /// Whether the load was bursty at any time of the round. A measurement that starts between
+    /// bursts sees no load at all.
     private var isBursty = false
-    /// A pass that needs far more than was forecast is chasing a load that moves.
+    /// The moves and bytes that the pass may still use. One that needs far more than was forecast
+    /// is chasing a load that moves.
     private var movesLeft = 0
     private var bytesLeft = 0
     private var ledger: LoadEstimates
-    /// The ledger holds averages of bursts, which the reports of a few minutes cannot improve.
+    /// Whether `ledger` holds averages of bursts, which the reports of a few minutes cannot improve.
     private var isLedgerSlow = false
     private var changes: [(group: GroupID, isLeader: Bool, at: Instant)] = []
 
@@ -57,7 +59,7 @@ struct Round: Sendable {
         beginPass(forecast, estimates, now: now)
     }
 
-    /// The lowest target.
+    /// The lowest target level for this round.
     var floor: Int { initialFloor.scaled(prediction.rise) }
 
     mutating func observe(_ layout: Layout, now: Instant) {
@@ -89,8 +91,8 @@ struct Round: Sendable {
         phase == .acting && movesLeft > 0 && bytesLeft > 0 && !prediction.hasLoadFallen(in: layout)
     }
 
-    /// Whether a new round for `node` may take its place. It may if the node's problem is a new one. Neither may
-    /// the measuring of leader transfers, or a last step that takes long or hangs, hold up relief.
+    /// Whether a new round for `node` may replace this one. It may if the node's problem is a new one. It
+    /// also may if this round only measures leader transfers, or waits for a slow last step.
     func yields(
         to other: Urgency, for node: NodeID, _ layout: Layout, _ history: ChangeHistory,
         now: Instant
@@ -113,7 +115,7 @@ struct Round: Sendable {
         return Layout(snapshot, ledger, floor: passes == 1 ? initialFloor : floor)
     }
 
-    /// Keeps the planner from reacting to figures that the round itself has just disturbed.
+    /// Keeps the planner from reacting to reports that the round itself has just disturbed.
     func restrict(_ layout: inout Layout, _ catalog: inout ShardCatalog, now: Instant) {
         for change in changes where now - change.at < Self.restTime {
             layout.update(change.group) {
@@ -135,7 +137,7 @@ struct Round: Sendable {
         bytesLeft -= move.executable.reduce(0) { $0 + $1.bytes }
     }
 
-    /// The group's reports will be wrong for a while.
+    /// Keeps the group from giving shards away for `restTime`, because its reports will be wrong for a while.
     private mutating func rest(_ group: GroupID, now: Instant) {
         changes.append((group, false, now))
     }
@@ -153,10 +155,11 @@ struct Round: Sendable {
         rest(handover.receiver, now: now)
     }
 
-    /// Whether it only waits for steps that take long, hang or are paused.
+    /// Whether the round only waits for steps that take long, hang or are paused.
     func isStalled(now: Instant) -> Bool { phase == .acting && now - lastActivity >= .seconds(60) }
 
-    /// Nothing runs and nothing could start. `isWaiting`: that may change with the next reports.
+    /// Ends the acting phase, now that nothing runs or can start. With `isWaiting`, it first waits
+    /// a while for reports that may change that.
     mutating func idle(isWaiting: Bool, now: Instant) {
         let patience: Nanoseconds = isBursty ? .seconds(40) : .seconds(10)
         if !isWaiting || now - lastActivity >= patience { phase = .settling }
@@ -170,7 +173,8 @@ struct Round: Sendable {
         (self.phase, phaseStart, lastActivity) = (phase, now, now)
     }
 
-    /// Few requests, and bursts, take longer to measure, unless the result is plain anyway.
+    /// Whether the load has been measured for long enough. Low rates and bursts take longer, unless
+    /// the result is obvious.
     func isMeasured(_ layout: Layout, now: Instant) -> Bool {
         let isPrecise = layout.eligible.allSatisfy {
             layout.nodes[$0].error <= max(layout.level($0), layout.target) / 50
@@ -181,7 +185,7 @@ struct Round: Sendable {
             >= (isBursty ? .seconds(64) : isQuick ? .seconds(4) : Self.slowMeasurement)
     }
 
-    /// The verdict, once, if the prediction proves right before a slow measurement ends.
+    /// Returns the verdict, once, if the prediction proves right before a slow measurement ends.
     mutating func confirm(in layout: Layout, _ history: ChangeHistory, now: Instant) -> RoundResult?
     {
         guard phase == .measuring, !isConfirmed,

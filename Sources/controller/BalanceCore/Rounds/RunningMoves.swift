@@ -3,7 +3,7 @@
 import KVBase
 
 struct RunningMoves: Sendable {
-    /// A step that shows no trace for this long has failed.
+    /// A step that is neither running nor done for this long has failed.
     private static let patience = Nanoseconds.seconds(3)
 
     struct Outcome {
@@ -20,16 +20,17 @@ struct RunningMoves: Sendable {
 
     private struct Entry: Sendable {
         var node: NodeLoad
-        /// The first is under way if `started` is set.
+        /// The remaining steps. The first is running if `started` is set.
         var steps: [PlannedStep]
         var started: BalanceStep?
         var startedAt = Instant.origin
         var lastSeen = Instant.origin
         /// The epoch of the step's shard when the step started.
         var epoch: Epoch?
-        /// A group that the step forms has a greater id.
+        /// The highest group ID when the step started. A group that the step forms has a greater one.
         var lastGroup = GroupID.none
-        /// A shard that the step splits off has a greater id.
+        /// The highest shard ID in the step's groups when it started. A shard that the step splits
+        /// off has a greater one.
         var lastShard = ShardID.none
         var awaitsHandover = false
     }
@@ -61,7 +62,7 @@ struct RunningMoves: Sendable {
         entries.append(Entry(node: move.node, steps: move.executable))
     }
 
-    /// Drops the rest of the step's move too.
+    /// Drops a step, and the rest of its move.
     mutating func cancel(_ step: BalanceStep) {
         entries.removeAll { $0.started?.action == step.action }
     }

@@ -17,7 +17,8 @@ struct SearchPacer: Sendable {
     private var since = Instant.origin
     private var next = Instant.origin
 
-    /// Starts over when there is more to search for, or when nodes, load or settings have changed.
+    /// Whether to search now. The pause starts over when the number of `cases`, the nodes, the load
+    /// or the settings have changed.
     mutating func isDue(
         cases: Int, _ layout: Layout, _ policy: BalancePolicy, _ changes: ChangeHistory,
         now: Instant

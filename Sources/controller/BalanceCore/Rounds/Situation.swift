@@ -36,8 +36,8 @@ struct Situation {
         } ?? 1_000
     }
 
-    /// What prevents relief of each node: the first limit whose removal would allow it, or else what
-    /// is in its shards. Nil for a node that only has to wait.
+    /// Returns what prevents relief of each node: the first limit whose removal would allow it, or
+    /// else a property of its shards. It is nil for a node that only has to wait.
     func obstacles(on nodes: [Int], backoff: (NodeLoad) -> Instant?) -> [Obstacle?] {
         guard !nodes.isEmpty else { return [] }
         let unlimited = forecast(.busy, modes: [.auto, .propose, .off], bytes: .max)

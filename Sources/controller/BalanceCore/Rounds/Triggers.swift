@@ -27,11 +27,12 @@ enum Urgency: Comparable, Sendable {
 struct Triggers: Sendable {
     private static let transferSustain = Nanoseconds.seconds(4)
     private static let reliefSustain = Nanoseconds.seconds(6)
-    /// The mean of bursts ripples, so a small excess must outlast a burst and its pause.
+    /// How long a small excess of a bursty node must last. The mean of bursts ripples, so this
+    /// covers a burst and its pause.
     private static let burstSustain = Nanoseconds.seconds(45)
-    /// One outlier stays in the reports for ten seconds, so an excess that may be noise must last longer.
+    /// How long an excess that may be noise must last. One outlier stays in the reports for ten seconds.
     private static let noiseSustain = Nanoseconds.seconds(16)
-    /// An overload is reported once balancing has had its chance.
+    /// How long an overload lasts before it is reported, so that balancing can act first.
     private static let overloadSustain = Nanoseconds.seconds(10)
 
     private struct Since: Sendable {
@@ -115,7 +116,7 @@ struct Triggers: Sendable {
             .scaled(Thresholds.thin)
     }
 
-    /// Whether the node has too much CPU to spare for any copy.
+    /// Whether the node has so much spare CPU that no data is copied to relieve it.
     static func isAmple(_ node: Layout.Node, _ policy: BalancePolicy) -> Bool {
         node.utilization < policy.busyCPU.scaled(Thresholds.moderateCPU)
             && node.leaderRequests < policy.busyRate?.scaled(Thresholds.moderateRate) ?? .max

@@ -5,7 +5,7 @@ import KVBase
 /// The use and growth of disk space. Unknown disks, such as very small ones, count as unlimited.
 public struct SpaceMap: Sendable {
     private(set) var volumes: [Volume] = []
-    /// Counts the reports, so that expensive searches can take turns.
+    /// The number of reports so far, by which expensive searches take turns.
     private(set) var turn = 0
     /// The share in use of the emptiest volume that takes replicas.
     private var emptiest = 1_000
@@ -51,7 +51,7 @@ public struct SpaceMap: Sendable {
         for index in volumes.indices { change(&volumes[index]) }
     }
 
-    /// Continues as if a replica had arrived on the node.
+    /// Changes the map as if a replica had arrived on the node.
     mutating func assume(_ group: GroupID, from: NodeID, to: NodeID) {
         guard let index = roomiest(on: to) else { return }
         volumes[index] = volumes[index].adding(footprint(of: group, on: from))
@@ -82,8 +82,8 @@ public struct SpaceMap: Sendable {
 
     // MARK: Room for optional moves
 
-    /// The bytes that it can take without having to give data away again. Where all volumes are about equally full,
-    /// none could relieve another, so each has some headroom.
+    /// Returns the bytes that a volume can take without having to give data away again. Where all
+    /// volumes are about equally full, none could relieve another, so each has some headroom.
     private func headroom(of volume: Volume) -> Int {
         let even = volume.total.scaled(emptiest + Volume.crowded - Volume.comfortable)
         let limit = max(even, volume.total.scaled(Volume.comfortable) - volume.inflow.growth)
@@ -117,8 +117,8 @@ public struct SpaceMap: Sendable {
 
     // MARK: Disks that need relief
 
-    /// One move at a time leaves a volume, because the next may turn out to be needless. That does not hold if it
-    /// would still be filling without the groups that are leaving.
+    /// Whether further moves off the volume wait for the running ones, after which they may be
+    /// needless. They do not wait if it would still be filling without the groups that are leaving.
     func awaitsDepartures(from volume: Volume) -> Bool {
         guard !volume.leaving.isEmpty else { return false }
         let leaving = volume.groups.filter { volume.leaving.contains($0) }

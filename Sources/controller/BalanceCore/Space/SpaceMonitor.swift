@@ -6,7 +6,7 @@ import KVBase
 /// growth. The growth of a disk is that of the records in its groups, plus that of other programs'
 /// files.
 struct SpaceMonitor: Sendable {
-    /// On smaller disks, the log and the reserves outweigh what moves could achieve.
+    /// Smaller disks are ignored, because their log and reserves outweigh what moves could achieve.
     private static let diskBytesMin = 4 << 30
     /// The copy rate in bytes per second that is assumed until a copy has been timed.
     private static let usualCopyRate = 64 << 20
@@ -70,8 +70,9 @@ struct SpaceMonitor: Sendable {
         self.map = map
     }
 
-    /// The replicas of a group fill their disks together and move one after another. This allows for four copies of the
-    /// largest group, and ten minutes of waiting for turns.
+    /// Returns how long before a disk fills its data must start to move. The replicas of a group
+    /// fill their disks together and move one after another, so this allows for four copies of the
+    /// largest group, and ten minutes of waiting.
     private static func leadTime(_ report: SpaceReport) -> Nanoseconds {
         let largest = report.groups.lazy.map(\.bytes).max() ?? 0
         let copy = largest / max(1, report.copyRate ?? usualCopyRate)

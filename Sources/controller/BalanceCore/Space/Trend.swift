@@ -12,7 +12,7 @@ struct Trend: Sendable {
 
         var span: Int { samples[samples.count - 1].time - samples[0].time }
 
-        /// The rate is the lowest of the window's thirds, so a single jump or burst does not count.
+        /// Adds a sample. The rate is the lowest of the window's thirds, so a single jump or burst does not count.
         mutating func add(_ total: Int, at time: Int, spacing: Int, countMax: Int) {
             guard time - samples[samples.count - 1].time >= spacing else { return }
             if samples.count == countMax { samples.removeFirst() }
@@ -54,7 +54,8 @@ struct Trend: Sendable {
         long.add(total, at: time, spacing: 120_000, countMax: 16)
     }
 
-    /// Bulk loads end, so the short window is trusted for ten minutes, and the long one for twenty times its span.
+    /// Predicts the growth in bytes. Bulk loads end, so the short window is trusted for ten
+    /// minutes, and the long one for twenty times its span.
     func growth(within horizon: Nanoseconds) -> Int {
         let horizon = Int(horizon.count / 1_000_000)
         return min(
@@ -65,5 +66,5 @@ struct Trend: Sendable {
     }
 }
 
-/// In milliseconds.
+/// An hour in milliseconds.
 private let hour = 3_600_000

@@ -5,7 +5,7 @@ import KVBase
 /// The disk space that some data takes now, and is expected to take.
 struct Footprint: Sendable {
     var bytes = 0
-    /// The growth expected within the lead time, which suffices to move data away.
+    /// The growth expected within the *lead time*, which is the time needed to move data away.
     var growth = 0
     /// The growth expected within hours. It is too uncertain to start moves, and only ranks them.
     var outlook = 0
@@ -31,12 +31,12 @@ struct Footprint: Sendable {
 }
 
 struct Volume: Sendable {
-    /// Data leaves a volume above this share, just before the health check reports it.
+    /// Data leaves a volume that is fuller than this many thousandths, just before the health check reports it.
     static let crowded = 780
-    /// Optional moves fill a volume up to this share. The gap to `crowded` is the hysteresis.
+    /// Optional moves fill a volume up to this many thousandths. The gap to `crowded` is the hysteresis.
     static let comfortable = 740
 
-    /// Its first disk.
+    /// The volume's first disk, which identifies it.
     let id: SpaceReport.DiskID
     let total: Int
     let reportedFree: Int
@@ -50,14 +50,14 @@ struct Volume: Sendable {
     /// The free space once the running copies have arrived.
     var free: Int
     var groups: [GroupID] = []
-    /// The sum of its groups, and the part of their bytes that is no guess.
+    /// The records of the volume's groups. `countedBytes` is the part of their size that was measured.
     var records = Footprint()
     var countedBytes = 0
-    /// Only the growth of other programs' files.
+    /// The growth of other programs' files on the volume.
     var foreign = Footprint()
     /// Space that records have left. A compaction will free it, or new records will reuse it.
     var departed = 0
-    /// They left so recently that the space may yet be freed in time.
+    /// Whether records left so recently that their space may yet be freed in time.
     var isReleasing = false
     var staysCrowded = false
 
@@ -83,23 +83,24 @@ struct Volume: Sendable {
     var used: Int { total - free }
     func share(_ bytes: Int) -> Int { bytes.scaled(1_000, of: total) }
 
-    /// What records take on this volume: with the engine's overhead, between once and twice their size.
+    /// Returns the disk space that records take on this volume with the engine's overhead, between
+    /// once and twice their size.
     func stored(_ part: Footprint) -> Footprint {
         part.scaled(
             min(2_000, max(1_000, (dataBytes - departed).scaled(1_000, of: records.bytes))))
     }
 
-    /// The growth of everything on it.
+    /// The growth of all data on the volume.
     var inflow: Footprint { stored(records) + foreign }
 
     /// The space left until a node refuses writes, at 1 GiB or a sixteenth of the disk. It is never
     /// zero, so that it can be a divisor.
     var freeSpace: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
 
-    /// The share of its room that the lead time will use up.
+    /// The thousandths of the free space that will be used up within the lead time.
     var strain: Int { min(1 << 40, inflow.growth.scaled(1_000, of: freeSpace)) }
 
-    /// The share in use after the lead time.
+    /// The thousandths of the volume that will be in use after the lead time.
     var projected: Int { share(used + inflow.growth) }
 
     /// The same volume with more data, whose size already includes the overhead.
@@ -112,13 +113,13 @@ struct Volume: Sendable {
 
     // MARK: Judgements
 
-    /// It has too little room to wait and see whether a burst of writes ends.
+    /// Whether the volume has too little space to wait and see whether a burst of writes ends.
     var isNearlyFull: Bool { freeSpace <= min(16 << 30, total / 10) }
 
     var isCrowded: Bool { share(used - departed) > Self.crowded }
 
-    /// It will refuse writes within the lead time, or is heading there and will first pass 90 %, near which operators
-    /// are paged.
+    /// Whether the volume will refuse writes within the lead time, or is heading there and will
+    /// first pass 90 %, near which operators are paged.
     var isFilling: Bool {
         let strain = strain
         return strain >= 1_000
@@ -127,7 +128,8 @@ struct Volume: Sendable {
 
     var needsRelief: Bool { !isFull && !groups.isEmpty && (staysCrowded || isFilling) }
 
-    /// Forecasts are noisy, so only a present difference justifies an urgent move. Nodes on one file system have none.
+    /// Whether this volume has clearly more free space now. Forecasts are noisy, so only a present
+    /// difference justifies an urgent move. Nodes on one file system have none.
     func hasClearlyMoreFree(than other: Volume) -> Bool {
         free >= other.free + min(total, other.total) / 20
     }

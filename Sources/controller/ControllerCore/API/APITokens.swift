@@ -47,7 +47,7 @@ public struct APITokens: Sendable {
 
     /// The durable tokens, sorted by name. Only these authenticate requests.
     public private(set) var stored: [APIToken]
-    /// Includes changes that are not durable yet.
+    /// The tokens including changes that are not durable yet, sorted by name.
     private(set) var accepted: [APIToken]
 
     init(_ tokens: [APIToken]) {
@@ -55,7 +55,8 @@ public struct APITokens: Sendable {
         accepted = stored
     }
 
-    /// Need not run in constant time: a prefix of a hash reveals nothing about the token.
+    /// Returns the unexpired token with this hash. The search need not run in constant time,
+    /// because a prefix of a hash reveals nothing about the token.
     public func token(withHash hash: Bytes, at wallClock: UInt64) -> APIToken? {
         stored.first { $0.secretHash == hash && !$0.isExpired(at: wallClock) }
     }
@@ -86,7 +87,7 @@ public struct APITokens: Sendable {
         accepted.insert(token, at: accepted.count { $0.name < token.name })
     }
 
-    /// A token counts as unknown only once its revocation is durable.
+    /// Removes the token. Repeating this succeeds until the revocation is durable.
     mutating func revoke(_ name: String) throws(DatabaseError) {
         guard (accepted + stored).contains(where: { $0.name == name }) else {
             throw DatabaseError(

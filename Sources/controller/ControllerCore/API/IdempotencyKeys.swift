@@ -8,7 +8,8 @@ public struct IdempotencyRecord: Hashable, Sendable {
     public let fingerprint: Bytes
     /// In milliseconds since 1970.
     let createdAt: UInt64
-    /// Empty while the request runs, and forever if the controller failed before it stored the response.
+    /// The response to repeat for a retry. It is empty while the request runs, and stays empty if
+    /// the controller failed before storing it.
     public internal(set) var response: Bytes = []
 }
 
@@ -32,7 +33,7 @@ public struct IdempotencyKeys: Sendable {
     public static let countMax = 4_096
     public static let responseBytesMax = 8 << 10
     static let retentionMilliseconds: UInt64 = 24 * 3_600_000
-    /// Expired keys deleted with each new one; small enough for one etcd transaction.
+    /// The most expired keys that are deleted with each new one, so that the changes fit one etcd transaction.
     private static let purgeMax = 16
 
     /// Oldest first. Includes changes that are not durable yet.
@@ -44,7 +45,7 @@ public struct IdempotencyKeys: Sendable {
 
     public subscript(key: String) -> IdempotencyRecord? { records.first { $0.key == key } }
 
-    /// Refuses when full: evicting a key early would let its request run twice.
+    /// Records a new key. Throws if the limit is reached, because evicting a key early would let its request run twice.
     mutating func reserve(
         _ key: String, fingerprint: Bytes, at wallClock: UInt64,
         in transaction: inout MetadataTransaction

@@ -5,9 +5,9 @@ import KVBase
 /// Nodes upload at the configured interval, except while something waits for their changes.
 public struct UploadSchedule: Sendable {
     public static let intervalMin = Nanoseconds.seconds(1)
-    /// Well below the minute after which nodes move unsent changes to disk.
+    /// The longest upload interval. It is well below the minute after which nodes move unsent changes to disk.
     static let intervalMax = Nanoseconds.seconds(30)
-    /// As long as a restore plan waits for its recovery point.
+    /// How long a flush keeps the shortest interval. A restore plan waits equally long for its recovery point.
     private static let flushTime = Nanoseconds.seconds(10)
 
     /// The interval that nodes are to use now.
@@ -15,10 +15,10 @@ public struct UploadSchedule: Sendable {
     private var flushUntil = Instant.origin
     private var isFlushRequested = false
 
-    /// Takes effect with the next `update`.
+    /// Switches to the shortest interval for `flushTime`, starting with the next `update`.
     mutating func flush() { isFlushRequested = true }
 
-    /// Returns whether `current` changed.
+    /// Chooses the interval, and returns whether it changed. `isAwaited` says whether something waits for the uploads.
     mutating func update(configured: Nanoseconds, isAwaited: Bool, now: Instant) -> Bool {
         if isFlushRequested { flushUntil = now + Self.flushTime }
         isFlushRequested = false

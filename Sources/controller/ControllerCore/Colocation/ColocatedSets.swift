@@ -6,28 +6,29 @@ import ShardCore
 /// An index over the `colocation` of all table records, and the changes that keep it consistent. A change returns the
 /// records to store, and takes effect when they are passed to `update`.
 public struct ColocatedSets: Sendable {
-    /// The tables of each set, in order of ID. For look-up only.
+    /// The tables of each set, in order of ID. Keys are only looked up.
     private var members: [UInt32: [TableID]] = [:]
     private var tables = SortedRecords<TableID, Table>()
-    /// Tables with `awaitsReunion`, in order of ID.
+    /// The tables whose shards must be moved back into one group with their set, in order of ID.
     private var separated: [TableID] = []
-    /// Counts tables that are still being restored too.
+    /// The highest set number in use, including those of tables that are still being restored.
     private var highestSet: UInt32 = 0
-    /// The sets of restored tables whose first record is not stored yet. For look-up only.
+    /// The sets of restored tables whose first record is not stored yet. Its iteration order is never used.
     private var reservations: [TableID: (set: UInt32, group: GroupID?)] = [:]
 
     var unusedSet: UInt32 { highestSet + 1 }
 
     func reservation(of id: TableID) -> (set: UInt32, group: GroupID?)? { reservations[id] }
 
-    /// Lets partners find the table until it is passed to `update`. `group`: nil if it has several.
+    /// Registers a restored table in its set before its record is stored, so that the other members
+    /// can find it. `group` is nil if the table spans several groups.
     mutating func reserve(_ table: Table, in group: GroupID?) {
         guard let set = table.colocation?.set else { return }
         reservations[table.id] = (set, group)
         highestSet = max(highestSet, set)
     }
 
-    /// Whether a restore or swap has left the set of this table to be gathered.
+    /// Whether a restore or swap has separated the table's set, which must then be moved back into one group.
     public func isDisplaced(_ id: TableID) -> Bool {
         members(with: id).contains { $0.colocation?.isDisplaced == true }
     }
@@ -45,7 +46,7 @@ public struct ColocatedSets: Sendable {
         set(of: id).map { number in separated.contains { set(of: $0) == number } } ?? false
     }
 
-    /// One table of each set that awaits its reunion.
+    /// One table of each set whose shards must be moved back together.
     public var awaitingReunion: [Table] {
         var seen: Set<UInt32?> = []
         return separated.compactMap { tables[$0] }.filter {

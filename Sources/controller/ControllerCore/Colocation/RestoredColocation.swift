@@ -3,22 +3,23 @@
 import KVBase
 import ShardCore
 
-/// Decides the colocation of a restored table. Partners are found by name, because the set numbers
-/// in a backup may mean other tables in this cluster. The first member to be restored chooses the
-/// number and the group.
+/// Decides the colocation of a restored table. The other tables of its set, its *partners*, are
+/// found by name, because the set numbers in a backup may mean other tables in this cluster. The
+/// first member to be restored chooses the number and the group.
 struct RestoredColocation {
-    /// Nil for a copy under another name, since colocation belongs to the name.
+    /// The colocation to store. It is nil for a copy under another name, because colocation belongs to the name.
     let colocation: Colocation?
     /// The size of the table and of the partners that are restored with it.
     let bytes: UInt64
     /// The partners that exist or are being restored. For a copy, this is the original table.
     let presentPartners: [TableID]
-    /// False for an undeclared set that serves its transactions from several groups, or did so in the backup.
+    /// Whether the set must share one group. It need not if no operator declared it and it spans
+    /// several groups, or did so in the backup.
     let needsOneGroup: Bool
     /// The group of the partners or, for a copy, of the table that it may be swapped with.
     private(set) var preferredGroup: GroupID?
 
-    /// Nil if the table was not colocated.
+    /// Fails if the table was not colocated.
     init?(_ wanted: RestoreRequest, _ tables: Tables, _ shards: Shards) {
         guard var former = wanted.source.colocation else { return nil }
         let partners = wanted.setMembers.filter { $0 != wanted.source.name }
@@ -45,7 +46,7 @@ struct RestoredColocation {
 }
 
 extension Shards {
-    /// The group that has all shards of these tables; nil if there is none. Walks over all shards.
+    /// Returns the group that has all shards of these tables, or nil if there is none. This scans all shards.
     public func onlyGroup(of tables: Set<TableID>) -> GroupID? {
         let groups = Set(elements.lazy.filter { tables.contains($0.table) }.map(\.group))
         return groups.count == 1 ? groups.first : nil

@@ -27,8 +27,8 @@ struct ReunionRule: Rule {
             ? nil : "its table no longer needs to be reunited"
     }
 
-    /// Stops an automatic move that began before its table was colocated. Reversing a copy serves the transactions
-    /// again at once, whereas its end may be hours away.
+    /// Cancels an automatic move that began before its table was colocated. Reversing the move
+    /// restores transactions at once, whereas finishing it may take hours.
     private func cancellation(in cluster: any ClusterView) -> Proposal? {
         guard cluster.mode(of: .repair) == .auto else { return nil }
         let sets = cluster.tables.colocated

@@ -21,10 +21,10 @@ struct AlertChanges: Sendable {
     /// The most alerts that are tracked. Further ones are not logged until some resolve.
     private static let countMax = 200
 
-    /// The firing alerts, each with the number of the decision that logged it. For look-up only.
+    /// The firing alerts, each with the number of the decision that logged it. Its iteration order is never used.
     private var told: [String: UInt64] = [:]
 
-    /// `decisions` is the log that earlier controllers left.
+    /// Resumes from the decision log of earlier controllers, so that no alert is logged twice.
     init(_ decisions: [Decision]) {
         for decision in decisions {
             switch decision.kind {

@@ -13,12 +13,12 @@ struct DaemonChanges: Sendable {
     /// A daemon's state as last logged.
     private struct Known {
         var isUp = false
-        /// Empty while it is not known.
+        /// The program version, or empty if it is unknown.
         var version = ""
         var pace = LogThrottle(longest: .seconds(600))
     }
 
-    /// For look-up only.
+    /// The state of each daemon. It is used only for look-up, so its order does not matter.
     private var known: [Key: Known] = [:]
 
     /// Returns the changes to log, given all daemons. While daemons reconnect to a newly active

@@ -19,13 +19,13 @@ public struct ObservedFinding: Hashable, Sendable {
 struct FindingChanges: Sendable {
     enum News: Hashable, Sendable {
         case found(ClusterEvent, EventLinks?)
-        /// The finding, and the entry that reported it.
+        /// A finding was resolved. The number is that of the log entry that reported it.
         case over(ClusterEvent, EventLinks?, told: UInt64)
     }
 
     private enum Identity: Hashable, Sendable {
         case linked(code: String, [EventLinks.Link])
-        /// An earlier controller logged it without links.
+        /// Identifies by its text a finding that an earlier controller logged without links.
         case legacy(code: String, String)
     }
 
@@ -49,12 +49,13 @@ struct FindingChanges: Sendable {
     private static let memory = Nanoseconds.seconds(1_800)
     /// The most findings of one code that are logged at a time. A rack failure causes thousands.
     private static let countMax = 8
-    /// This limit includes resolved findings, so that a stream of new ones cannot flood the log.
+    /// The most findings of one code that are tracked. It includes resolved ones, so that a stream
+    /// of new findings cannot flood the log.
     private static let rememberedMax = 32
 
     private var known: [Known] = []
 
-    /// `decisions` is the log that earlier controllers left.
+    /// Resumes from the decision log of earlier controllers, so that no finding is logged twice.
     init(_ decisions: [Decision]) {
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         for decision in decisions where decision.kind == .finding && !over.contains(decision.number)

@@ -12,7 +12,7 @@ struct FormerLeader: Sendable {
     var since: Instant
     /// Why it lost the leadership, or empty for a normal transfer.
     var reason: String
-    /// The controller or an operator asked it to hand over.
+    /// Whether the controller or an operator asked the leader to hand over.
     var isPlanned = false
 }
 
@@ -25,7 +25,7 @@ struct LeaderChange: Hashable, Sendable {
     /// An upper bound on how long the group was unavailable.
     var gap: Nanoseconds
     var isPlanned = false
-    /// Set by `LeaderChanges.record`.
+    /// When the change was recorded. `LeaderChanges.record` sets it.
     var at = Instant.origin
 }
 
@@ -34,7 +34,7 @@ struct LeaderChanges: Sendable {
     private static let quiet = Nanoseconds.seconds(1)
     private static let patience = Nanoseconds.seconds(5)
 
-    /// Not logged yet.
+    /// The changes that are not logged yet.
     private var changes: [LeaderChange] = []
     private var firstAt = Instant.origin
     private var lastAt = Instant.origin

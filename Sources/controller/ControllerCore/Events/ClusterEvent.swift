@@ -27,7 +27,7 @@ public enum ClusterEvent: Hashable, Sendable {
     case finding(code: String, message: String)
     /// `name` includes the labels: `KVNodeDown (instance a:1)`.
     case alert(name: String, summary: String)
-    /// No fields beyond the nodes, group, shard and operation that every entry has.
+    /// An event without fields beyond the nodes, group, shard and operation that every entry has.
     case plain(Plain)
 
     public enum Plain: String, CaseIterable, Sendable {

@@ -14,7 +14,7 @@ public struct EventLinks: Hashable, Sendable {
         }
     }
 
-    /// Together with its code, these identify a finding.
+    /// The main subjects. Together with its code, they identify a finding.
     public let primary: [Link]
     public let related: [Link]
 

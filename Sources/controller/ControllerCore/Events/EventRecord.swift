@@ -99,7 +99,7 @@ public struct EventRecord: Hashable, Sendable {
         }
     }
 
-    /// Ignores unknown fields. Throws if a known type lacks one of its own.
+    /// Decodes the event, ignoring unknown fields. Throws if a known type lacks one of its fields.
     func event() throws(DatabaseError) -> ClusterEvent {
         switch type {
         case "nodeAdmitted":

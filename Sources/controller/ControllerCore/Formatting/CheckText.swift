@@ -3,14 +3,14 @@
 import BalanceCore
 
 extension DecisionCheck {
-    /// "expected imbalance 3.0 -> 1.1, measured 1.08".
+    /// The prediction and its result, such as `expected imbalance 3.0 -> 1.1, measured 1.08`.
     public var summary: String {
         var text = "expected imbalance \(Self.ratio(Int(before))) -> \(Self.ratio(Int(expected)))"
         if let measured { text += ", measured \(Self.ratio(Int(measured)))" }
         return verdict == .missed || verdict == .inconclusive ? "\(text) (\(verdict))" : text
     }
 
-    /// Thousandths, rounded to one or two decimals: "3.0", "1.08".
+    /// Formats thousandths with one or two decimals, such as `3.0` or `1.08`.
     public static func ratio(_ thousandths: Int) -> String {
         let hundredths = (thousandths + 5) / 10
         let last = hundredths % 10

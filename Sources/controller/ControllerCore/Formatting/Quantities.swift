@@ -1,6 +1,6 @@
 // Numbers as people read them.
 
-/// `512.0 MiB`, as kvctl writes it.
+/// Formats a size as kvctl does, such as `512.0 MiB`.
 func quantity(_ bytes: UInt64) -> String {
     guard bytes >= 1 << 10 else { return "\(bytes) B" }
     let exponent = min(5, (bytes.bitWidth - 1 - bytes.leadingZeroBitCount) / 10)
@@ -9,7 +9,7 @@ func quantity(_ bytes: UInt64) -> String {
     return "\(tenths / 10).\(tenths % 10) \(["KiB", "MiB", "GiB", "TiB", "PiB"][exponent - 1])"
 }
 
-/// `1 replica`, `2 replicas`.
+/// Formats a count with its noun, such as `1 replica` or `2 replicas`.
 public func plural(_ count: Int, _ noun: String) -> String {
     "\(count) \(noun)\(count == 1 ? "" : "s")"
 }

@@ -15,17 +15,17 @@ public struct Degradation: Hashable, Sendable {
     /// The times of the latest report that showed the symptom, and of the latest report overall.
     var shownAt: Instant
     var judgedAt: Instant
-    /// How long reports showed it, less the time in which they did not.
+    /// The time in which reports showed the symptom, minus the time in which they did not.
     var lasted = Nanoseconds.zero
     /// The symptom, with the figures from the latest report that showed it.
     public var reason: String
     /// Whether the disk responds in time but is full.
     var isFull = false
-    /// It shows only in comparison with the node's peers.
+    /// Whether the symptom exceeds no fixed limit, and shows only in comparison with the node's peers.
     var isRelative = false
 
-    /// Whether a relative degradation no longer shows. Its symptoms are already smoothed over
-    /// seconds, so the node can be expected to answer in time.
+    /// Whether the latest report no longer shows a relative degradation. Its symptoms are already
+    /// smoothed over seconds, so the node can be expected to respond in time.
     var isFading: Bool { isRelative && shownAt < judgedAt }
 
     /// Returns the degradation after another report. `overLimit` and `relative` are the symptoms
@@ -79,10 +79,11 @@ extension NodeStatus {
             ? "\(record.name) is on probation after \(probation.summary)" : nil
     }
 
-    /// Whether replicas on the disk may be expected to answer in time.
+    /// Whether replicas on the disk can be expected to respond in time.
     func isFit(disk: UInt8) -> Bool { isSound(disk: disk) && !reportsSlow(disk: disk) }
 
-    /// Like `isFit`, but a passing stall does not count.
+    /// Whether the node is live, the disk is not degraded, and no replacement is due. Unlike
+    /// `isFit`, this ignores a brief stall.
     func isSound(disk: UInt8) -> Bool {
         isLive && degradation(onDisk: disk) == nil && !probation.isReplacementDue
     }
@@ -131,8 +132,8 @@ extension ClusterView {
         return nodes.pulses.elements.filter { !$0.isDown && $0.node != id }.map(\.node)
     }
 
-    /// Groups whose replica on the node is to be replaced, and why: it has long been degraded, or
-    /// the node keeps failing.
+    /// Returns the groups whose replica on the node must be replaced, because the node has long
+    /// been degraded or keeps failing.
     func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
         if node.probation.isReplacementDue, node.health != .down {
             let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"

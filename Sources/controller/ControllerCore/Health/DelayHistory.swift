@@ -5,15 +5,15 @@ import ShardCore
 
 /// The delays in a node's recent heartbeats.
 struct DelayHistory: Sendable {
-    /// Nodes report a disk as slow above this.
+    /// Nodes report a disk as slow if its delay exceeds this.
     private static let slowDisk = Nanoseconds.milliseconds(500)
-    /// An idle node probes its disks once a second, so it reports any stall that lasts this long.
+    /// The shortest stall that every node reports, because an idle node probes its disks once a second.
     static let visibleStall = Nanoseconds.milliseconds(1_500)
-    /// An idle node repeats its last measurement. After this long it cannot be that of a single shorter stall.
+    /// How long a disk must be slow to rule out a single short stall, whose measurement an idle node repeats.
     private static let confirmationTime = Nanoseconds.seconds(2)
     /// Good reports for less than this do not end a slow period.
     private static let gapMax = Nanoseconds.seconds(1)
-    /// Four heartbeats. Shorter pauses are normal on a busy node.
+    /// The shortest silence or loop delay that counts: four heartbeats. Shorter pauses are normal on a busy node.
     private static let pauseMin = Nanoseconds.milliseconds(600)
     private static let window = Nanoseconds.seconds(3)
 
@@ -27,7 +27,7 @@ struct DelayHistory: Sendable {
     /// The longest delay of the last one to two windows. Nodes do not recover from a stall at the same moment.
     var peak: Nanoseconds { max(peaks.previous, peaks.current) }
 
-    /// `silence` is the time since the previous heartbeat.
+    /// Records the delays of a heartbeat. `silence` is the time since the previous one.
     mutating func add(_ heartbeat: NodeHeartbeat, silence: Nanoseconds, now: Instant) {
         if now - windowStart >= Self.window { (peaks, windowStart) = ((peaks.current, .zero), now) }
         peaks.current = max(peaks.current, Self.pause(max(heartbeat.loopDelay, silence)))
@@ -79,9 +79,10 @@ struct DelayHistory: Sendable {
 }
 
 extension Nodes {
-    /// In a shared stall every heartbeat asks for a comparison, so its cost must not grow with the cluster.
+    /// The most nodes that one comparison samples. In a shared stall every heartbeat causes a
+    /// comparison, so its cost must not grow with the cluster.
     private static let comparedMax = 32
-    /// A delay that counts even without another node that holds replicas.
+    /// A delay this long makes a node an outlier even if no other node holds replicas.
     private static let hangMin = Nanoseconds.seconds(5)
 
     /// A sample of the nodes that hold replicas. It is spread at irregular distances, because racks

@@ -17,17 +17,17 @@ public struct Probation: Sendable {
     static let coincidence = Nanoseconds.seconds(2)
     /// Failures are forgotten after this long without a failure or a probation.
     private static let memory = Nanoseconds.seconds(600)
-    /// Interruptions this soon after a network fault are put down to it. The fault of a node that flaps slowly ends
-    /// between its interruptions, and the links report each of them only after it has been counted.
+    /// Interruptions within this time after a network fault are attributed to it. With slow flapping, the
+    /// fault ends between interruptions, and the links report each one only after it has been counted.
     private static let networkFaultReach = Nanoseconds.seconds(300)
     private static let firstTerm = Nanoseconds.seconds(60)
     private static let termMax = Nanoseconds.seconds(32 * 60)
-    /// The score of two crashes or three interruptions.
+    /// The score at which probation begins: two crashes or three interruptions.
     private static let scoreForProbation: UInt64 = 6
-    /// The score of five crashes or eight interruptions.
+    /// The score at which the node's replicas are replaced: five crashes or eight interruptions.
     private static let scoreForReplacement: UInt64 = 15
 
-    /// Nil when the node is not on probation.
+    /// When the probation ends, or nil if the node is not on probation.
     public private(set) var end: Instant?
     /// Whether repair should replace the node's replicas.
     public private(set) var isReplacementDue = false
@@ -37,7 +37,8 @@ public struct Probation: Sendable {
     private var crashes: UInt64 = 0
     /// Counts freezes, lost connections and periods of degradation.
     private var interruptions: UInt64 = 0
-    /// Probations for lossy or flapping links. They score nothing, so they never lead to a replacement.
+    /// The number of probations for lossy or flapping links. They add nothing to the score, so they
+    /// never lead to a replacement.
     private var networkFaults: UInt64 = 0
     private var networkFaultAt: Instant?
     private var countedAt: Instant?
@@ -45,13 +46,13 @@ public struct Probation: Sendable {
     private var term = Nanoseconds.zero
 
     public var isActive: Bool { end != nil }
-    /// Whether the node failed again during or after its first term.
+    /// Whether the node failed again during or after its first probation.
     public var isRepeated: Bool { term > Self.firstTerm }
     var score: UInt64 { 3 * crashes + 2 * interruptions }
     /// Whether `advance` has nothing to do.
     var isIdle: Bool { pending == nil && score == 0 && networkFaults == 0 }
 
-    /// For example `2 crashes and 1 interruption`.
+    /// The counted failures as text, such as `2 crashes and 1 interruption`.
     public var summary: String {
         [
             (crashes, "crash", "crashes"), (interruptions, "interruption", "interruptions"),
@@ -65,15 +66,16 @@ public struct Probation: Sendable {
         if pending == nil { pending = (.interruption, now) }
     }
 
-    /// The node came back from the failure as a new process.
+    /// Records that the node returned from its latest failure as a new process.
     mutating func recordRestart() {
         if pending?.kind == .interruption { pending?.kind = .crash }
     }
 
-    /// The failure was planned, or is not this node's own.
+    /// Keeps the latest failure from counting, because it was planned or shared with other nodes.
     mutating func excuse(now: Instant) { pending = (.excused, now) }
 
-    /// Call for as long as the node's links are bad. The term runs from the last call.
+    /// Imposes or extends probation. Call this for as long as the node's links are bad, because the
+    /// probation runs from the last call.
     mutating func noteNetworkFault(now: Instant) -> Change? {
         defer { end = now + term }
         networkFaultAt = now
@@ -83,9 +85,9 @@ public struct Probation: Sendable {
         return .imposed(term)
     }
 
-    /// Call with each heartbeat. A term does not run while the node is degraded. `peerScore`
-    /// returns the typical score of its peers: where all nodes fail now and then, a node must be
-    /// clearly worse than they are.
+    /// Counts a pending failure or ends the probation. Call this with each heartbeat. Probation
+    /// time does not elapse while the node is degraded. `peerScore` returns the typical score of
+    /// the node's peers, which it must clearly exceed.
     mutating func advance(now: Instant, isDegraded: Bool, peerScore: () -> UInt64) -> Change? {
         if let (kind, since) = pending {
             guard now - since > Self.coincidence else { return nil }
@@ -133,14 +135,16 @@ public struct Probation: Sendable {
 }
 
 extension Probation {
-    /// What the next controller inherits. It holds no points in time, so it does not depend on any clock.
+    /// The stored form, which the next controller inherits. It holds no points in time, so it does
+    /// not depend on any clock.
     struct Record: Equatable, Sendable {
         fileprivate var crashes: UInt32 = 0
         fileprivate var interruptions: UInt32 = 0
         fileprivate var term = Nanoseconds.zero
         fileprivate var isActive = false
         fileprivate var isReplacementDue = false
-        /// Stored only if there are any. Nodes report their links from format version 7, so older readers never see it.
+        /// This is encoded only if it is not zero. Nodes report their links from format version 7,
+        /// so older readers never see it.
         fileprivate var networkFaults: UInt32 = 0
 
         var isEmpty: Bool { crashes == 0 && interruptions == 0 && networkFaults == 0 }
@@ -153,7 +157,7 @@ extension Probation {
             networkFaults: UInt32(clamping: networkFaults))
     }
 
-    /// A running term starts over.
+    /// Restores a stored state. An active probation restarts with its full length.
     init(_ record: Record, now: Instant) {
         self.init()
         (crashes, interruptions) = (UInt64(record.crashes), UInt64(record.interruptions))

@@ -8,7 +8,7 @@ import ShardCore
 enum LegacyEvents {
     // MARK: Writing
 
-    /// Nil for an event that no release parses.
+    /// Returns the event's text in the old wording, or nil for an event that no release parses.
     static func sentence(for event: ClusterEvent) -> String? {
         switch event {
         case .nodeAdmitted(let node, let id, let address, let isNew):
@@ -54,7 +54,7 @@ enum LegacyEvents {
     /// Identifies a finding that was stored without links.
     static func identity(ofFinding text: String) -> String { Refusals.words(of: text) }
 
-    /// The event of an entry that was stored without one.
+    /// Parses the event from the text of an entry that was stored without a typed event.
     static func event(of entry: Decision) -> ClusterEvent? {
         let text = Sentence(entry.text)
         switch entry.kind {
@@ -114,7 +114,7 @@ enum LegacyEvents {
         }
     }
 
-    /// `text` follows the operation's id.
+    /// Parses the event of an operation. `text` is what follows the operation's ID.
     private static func operation(_ text: Sentence, _ entry: Decision) -> ClusterEvent? {
         if let event = entry.shard == .none ? outcome(text, entry) : shards(text, entry.shard) {
             return event
@@ -172,7 +172,8 @@ enum LegacyEvents {
         return nil
     }
 
-    /// The former boundary, from the advice that ends a merge. Releases up to 0.3 did not quote it.
+    /// Extracts the former split key from the undo advice that ends a merge's text. Releases up to
+    /// 0.3 did not quote it.
     private static func key(inUndo advice: String) -> String? {
         let words = Shell.words(in: advice) ?? []
         // A key that is too long for a command ends the sentence.
@@ -195,7 +196,8 @@ private struct Sentence {
 
     init(_ text: String) { bytes = Bytes(text.utf8) }
 
-    /// What each `*` stands for, earlier ones as short as possible. Precondition: there is a `*`, and no `**`.
+    /// Returns the text that each `*` of the pattern matches, earlier ones as short as possible, or
+    /// nil without a match. Precondition: there is a `*`, and no `**`.
     func match(_ pattern: String) -> [String]? {
         let parts = Bytes(pattern.utf8)
             .split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
@@ -213,7 +215,7 @@ private struct Sentence {
         return (found + [rest]).map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// The first `*` is a name. This excludes entries that quote the pattern after a colon.
+    /// Like `match`, but the first `*` must be a name without `: `. This excludes entries that only quote the pattern.
     func matchName(_ pattern: String) -> [String]? {
         match(pattern).flatMap { Sentence($0[0]).match("*: *") == nil ? $0 : nil }
     }

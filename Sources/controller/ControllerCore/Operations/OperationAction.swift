@@ -10,9 +10,9 @@ struct OperationSnapshot {
     var isPaused: Bool
     /// Whether this controller or an earlier one may have sent a command of the stored step.
     var mayHaveSent: Bool
-    /// Nodes hold a copy only for a short time, so a paused operation renews the hold when it is due.
+    /// Whether the command that pauses the copy must be repeated. Nodes honour it only for a short time.
     var isHoldDue: Bool
-    /// The furthest point that this step has measured. In a move, it is the leader's last byte count.
+    /// The progress that this step last recorded with `.reached`. In a move, it is the leader's last byte count.
     var reportedBytes: UInt64
     /// When the stored step began, last made progress, or last had a reason to make none.
     var progressedAt: Instant
@@ -47,9 +47,9 @@ enum OperationAction {
         /// A new replica has received this much.
         case copyReached(bytes: UInt64)
         case verified(bytes: UInt64, in: Nanoseconds)
-        /// This is like `reached`, but does not count as progress.
+        /// Records a progress value as `reached` does, but does not reset the stall timer.
         case counted(UInt64)
-        /// These are the totals of a restore over all its shards.
+        /// The totals of a restore over all its shards.
         case restored(bytes: UInt64, records: UInt64, isThrottled: Bool)
     }
 
@@ -58,8 +58,8 @@ enum OperationAction {
     /// Sends the command to the group's leader, unless it was sent recently. A step returns this until
     /// the command succeeds. An urgent command is repeated sooner, because clients are waiting.
     case send(ShardCommand, to: GroupID, isUrgent: Bool)
-    /// Sends the step's command to a node, if that is live. A step returns this while it `isDue`, and sees
-    /// the success as `isConfirmed`.
+    /// Sends the step's command to a node, if the node is live. A step returns this while
+    /// `OperationSnapshot.isDue` is set, and learns of the success through `isConfirmed`.
     case sendToNode(NodeCommand.Action, NodeID)
     /// Sends a command once. The target says where its outcome goes, and `.hold` ignores it.
     case command(NodeCommand.Action, to: NodeID, Outbox.Target)
@@ -77,7 +77,7 @@ enum OperationAction {
     case holdCopy(ShardID, in: GroupID, leader: NodeID)
     /// Pauses the copy, and cancels the digests of all live replicas.
     case holdAllReplicas(ShardID, in: GroupID)
-    /// Starts the interval until the next hold is due, although nothing had to be held.
+    /// Restarts the timer for repeating a pause command, although none had to be sent.
     case scheduleHold
     /// Pauses the copy to a new replica, on the nodes that may drive it.
     case holdSnapshot(ReplicaID, in: GroupID, on: [NodeID])
@@ -98,7 +98,7 @@ enum OperationAction {
 
     // MARK: The controller's memory
 
-    /// Makes other plans count a group that is about to be stored.
+    /// Registers a group that is about to be stored, so that other plans take it into account.
     case planGroup(GroupRecord)
     /// Forgets the last report of a new replica that will not join its group.
     case forgetReport(of: ReplicaID)
@@ -127,13 +127,14 @@ enum OperationAction {
 
     /// Places a new hidden table and stores it with the change. The operation fails if it cannot be placed.
     case storeHiddenTable(Table, [KeyRange], with: OperationChange)
-    /// Lets a hidden table claim its name and appear, like a new one.
+    /// Starts the procedure that publishes a hidden table under its name, as for a new table.
     case createTable(TableProcedure)
     /// Drops a table that has not appeared yet.
     case abandonTable(TableID)
     /// Drops a hidden table, and stores its shards as given.
     case dropTable(Table, [Shard])
-    /// Says whose claim in `_keys` the next claim of a table has to replace; see `StaleClaims`.
+    /// Records which table's claim on the name in `_keys` the next claim of `underNameOf` must
+    /// replace; see `StaleClaims`.
     case expectClaim(of: TableID?, underNameOf: TableID)
     /// Tells a node which backup to read a shard from; see `RestoreSources`.
     case assignRestoreSource(ShardID, to: NodeID, RestoreRecord)

@@ -69,7 +69,7 @@ extension OperationMachine {
 /// An operation that has passed its checks and can be stored. The runner gives its record an ID.
 struct NewOperation {
     var change: OperationChange
-    /// This continues "operation 7 " in the event log.
+    /// The text that follows `operation 7 ` in the event log.
     var description: String
 }
 

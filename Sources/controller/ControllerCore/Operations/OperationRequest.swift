@@ -12,21 +12,21 @@ public enum OperationRequest: Hashable, Sendable {
     case addReplica(GroupID, on: String?, isNamed: Bool = true)
     /// Recovers a group that has permanently lost its majority. `from` names the node whose log is kept.
     case revive(GroupID, from: String?)
-    /// The nodes may delete what a revived group went on without.
+    /// Lets nodes delete the replicas that an unsafe quorum recovery dropped from the group.
     case release(GroupID)
     case drain(node: String)
-    /// The node may hold replicas again.
+    /// Lets a drained node receive replicas again.
     case endDrain(node: String)
     case transfer(GroupID, node: String)
-    /// Evens out what nodes and groups hold and do, step by step.
+    /// Balances replicas, leaders, data and load across the cluster, one step at a time.
     case rebalance
-    /// Stores everything, and a snapshot of it, in the backup of the metadata.
+    /// Writes the outstanding changes and a snapshot to the metadata backup.
     case backup
-    /// Reads every object of the backup.
+    /// Reads every object of the metadata backup.
     case verifyBackup
     /// Waits until every write that was acknowledged earlier is in the data backup.
     case backUpData
-    /// Reads every object of that backup.
+    /// Reads every object of the data backup.
     case verifyData
     /// Restores a table from the data backup.
     case restoreTable(RestoreRequest)
@@ -34,43 +34,43 @@ public enum OperationRequest: Hashable, Sendable {
     case drill(table: String?)
     /// The two tables exchange their names.
     case swapTables(String, String)
-    /// Compares the replicas of a table and checks its collections; nil: of all tables.
+    /// Compares the replicas of a table, or of all tables for nil, and checks the collections.
     case verifyTables(String?)
     case split(SplitRequest)
-    /// `forcesCopy`: the shard is copied even if it could be handed over.
+    /// Moves a shard to another group. With `forcesCopy`, it is copied even if it could be handed over.
     case move(ShardID, to: MoveTarget, forcesCopy: Bool = false)
-    /// The shard takes in its right neighbour.
+    /// Merges the shard with its right neighbour.
     case merge(ShardID, forcesCopy: Bool = false)
     case cancel(OperationID)
     case pause(OperationID)
     case resume(OperationID)
-    /// Takes back what the operation did: one under way is cancelled, a move that is done goes back.
+    /// Undoes an operation: a running one is cancelled, and a finished move is moved back.
     case reverse(OperationID)
     /// Starts what a rule proposed.
     case apply(OperationID)
-    /// A setting that can be changed at run time; `default` goes back to its default.
+    /// Changes a runtime setting. The value `default` resets it.
     case configure(name: String, value: String)
     case api(APIChange)
     case quota(QuotaChange)
     case colocation(ColocationChange)
-    /// How many replicas a node takes in comparison with others; 0 for none.
+    /// Sets the node's share of replicas relative to other nodes. With 0 it receives none.
     case setWeight(node: String, weight: UInt8)
     /// Puts a node that holds nothing into the spare pool, or takes it out.
     case setSpare(node: String, Bool)
-    /// Forgets a node that holds nothing and does not run.
+    /// Removes a stopped node that holds no replicas from the cluster.
     case removeNode(String)
     case removeRouter(String)
-    /// Leaders leave the node and repair leaves its replicas alone, for so long at most.
+    /// Moves leaders off the node and suspends the repair of its replicas, for at most this long.
     case maintenance(node: String, for: Nanoseconds)
     case endMaintenance(node: String)
     case endProbation(node: String)
-    /// The next level comes into force as soon as the disks are marked. Not waited for are the daemons of these
-    /// names, which must hold no data that could be saved.
+    /// Finalizes the next format version as soon as all disks are marked. It does not wait for the
+    /// daemons in `without`, which must hold no recoverable data.
     case finishUpgrade(without: [String])
 }
 
 extension OperationRequest {
-    /// For the decision log.
+    /// Describes the request for the decision log.
     var words: String {
         switch self {
         case .replace(let node, nil, _, _): "replace \(node)"

@@ -20,7 +20,8 @@ struct Location: Hashable, Sendable {
     var zone = ""
     var host = ""
 
-    /// More than a group has replicas, so one shared zone outweighs any number of shared hosts.
+    /// The weight of a shared zone. It exceeds the size of a group, so one shared zone outweighs
+    /// any number of shared hosts.
     private static let zoneWeight = 16
 
     func domain(_ kind: FailureDomain.Kind) -> FailureDomain? {
@@ -28,8 +29,8 @@ struct Location: Hashable, Sendable {
         return name.isEmpty ? nil : FailureDomain(kind: kind, name: name)
     }
 
-    /// How much a replica here shares with replicas at `others`; 0 for nothing. The measure is symmetric,
-    /// so a move that lowers it lowers the total of the group, and such moves cannot form a cycle.
+    /// Scores the zones and hosts that a replica here shares with replicas at `others`, with 0 for none. The score is
+    /// symmetric, so a move that lowers it lowers the total of the group, and such moves cannot form a cycle.
     func overlap(with others: [Location]) -> Int {
         others.reduce(0) { sum, other in
             let sharesHost = !host.isEmpty && host == other.host
@@ -41,8 +42,8 @@ struct Location: Hashable, Sendable {
 }
 
 extension Location {
-    /// The host is that of the stored address, so it is known for a node that is down, and to a new
-    /// controller. A loopback address names none: such a cluster has only one machine.
+    /// Takes the host from the stored address, so that it is known for a node that is down, and to a new
+    /// controller. A loopback address gives no host, because such a cluster has only one machine.
     init(of node: Node) {
         self.init(zone: node.zone)
         if let address = try? SocketAddress.parse(node.rpcAddress), !address.isLoopback,

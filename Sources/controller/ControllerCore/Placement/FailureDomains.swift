@@ -3,17 +3,17 @@
 import KVBase
 import ShardCore
 
-/// The groups that have no quorum without one zone or host.
+/// A zone or host, and the groups that would lose their quorum with it.
 public struct DomainRisk: Hashable, Sendable {
     public var domain: FailureDomain
-    /// The cluster has nodes in enough domains for a safe layout, counting those that are down or drained.
+    /// Whether the cluster has nodes in enough domains for a safe layout, counting those that are down or drained.
     public var isAvoidable: Bool
-    /// `.none` is a group that is yet to be formed.
+    /// The groups at risk. `.none` stands for a group that is yet to be formed.
     public var groups: [GroupID]
 
     private static let namedMax = 8
 
-    /// "groups 1, 2".
+    /// The groups as text, such as `groups 1, 2`.
     public var groupList: String {
         guard groups != [.none] else { return "the new group" }
         return (groups.count == 1 ? "group " : "groups ")
@@ -29,7 +29,7 @@ public struct FailureDomains: Sendable {
     /// The nodes divided by one kind of domain. A node without a domain is a part by itself.
     private struct Partition: Sendable {
         var parts: [(domain: FailureDomain?, nodes: Int)] = []
-        /// For look-up only.
+        /// Maps each node to its index in `parts`. Its iteration order is never used.
         var indices: [NodeID: Int] = [:]
 
         init(_ members: [(node: NodeID, domain: FailureDomain?)]) {
@@ -43,7 +43,8 @@ public struct FailureDomains: Sendable {
             }
         }
 
-        /// A cluster within one domain, and a group that tolerates no failure, have no redundancy to lose.
+        /// Returns the domains whose loss would leave a group on `nodes` without a quorum. There are none in
+        /// a cluster within one domain, or for a group that tolerates no failure anyway.
         func criticalDomains(of nodes: [NodeID]) -> [(domain: FailureDomain, isAvoidable: Bool)] {
             let tolerated = (nodes.count - 1) / 2
             guard parts.count > 1, tolerated > 0 else { return [] }
@@ -73,7 +74,7 @@ public struct FailureDomains: Sendable {
             })
     }
 
-    /// Equal for two nodes exactly if they share the domain. From 1; 0 for an unknown node.
+    /// Returns a number from 1 that is equal for two nodes exactly if they share the domain, or 0 for an unknown node.
     func id(of kind: FailureDomain.Kind, at node: NodeID) -> Int {
         guard let zone = zones.indices[node], let host = hosts.indices[node] else { return 0 }
         if kind == .host { return host + 1 }
@@ -81,7 +82,7 @@ public struct FailureDomains: Sendable {
         return zones.parts[zone].domain == nil ? zones.parts.count + host + 1 : zone + 1
     }
 
-    /// Zones before hosts, each in the order of their first group.
+    /// Returns the risks of these layouts: zones before hosts, each in the order of their first group.
     public func risks(of layouts: [Layout]) -> [DomainRisk] {
         var risks: [DomainRisk] = []
         // For look-up only.

@@ -54,8 +54,8 @@ struct HandoverPolicy {
         return instability(of: source)
     }
 
-    /// A replica that cannot take part needs a snapshot of its whole group afterwards. That is
-    /// accepted only for nodes that are down.
+    /// Returns why the group is not stable enough for a handover, or nil. A replica that cannot take part
+    /// needs a snapshot of its whole group afterwards, which is accepted only for nodes that are down.
     private func instability(of id: GroupID) -> String? {
         guard let group = cluster.groups[id] else { return "there is no group \(id)" }
         let change = cluster.operations.open.first {

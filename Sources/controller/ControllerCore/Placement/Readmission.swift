@@ -6,17 +6,17 @@ import ShardCore
 /// Decides whether a displaced node may get its name back. A start on empty directories may mean a
 /// lost disk, or just a wrong path, so the new node's claim to the name is reversible.
 struct Readmission {
-    /// A displaced node, under the name that it asks for.
+    /// The registration of the displaced node, with the name that it asks for.
     let returning: NodeRegistration
     /// Whether the returning node is still a member of some group.
     let bringsData: Bool
     /// The node that has the name now.
     let holder: NodeStatus
     let isHolderRunning: Bool
-    /// Some group has no live majority without the holder.
+    /// Whether some group would have no live majority without `holder`.
     let isHolderIndispensable: Bool
 
-    /// Nil if the two nodes may exchange their names.
+    /// Why the returning node cannot have its name back, or nil if the two nodes may exchange names.
     var objection: DatabaseError? {
         let other = "node \(holder.record.id)"
         // Two processes cannot listen on one address. Elsewhere, the holder may only be reconnecting.

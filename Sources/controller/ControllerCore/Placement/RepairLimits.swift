@@ -13,9 +13,9 @@ struct RepairLimits: Sendable {
     /// Describes the largest share of lost nodes, as in `40 % of the nodes are silent`.
     private(set) var reason = ""
 
-    /// If more than `lostMax` percent is lost, no replica is removed, and above half of that only
-    /// one at a time. Nodes in maintenance and full disks do not count: full disks still serve, and
-    /// only removing replicas helps them.
+    /// Stops repair if more than `lostMax` percent of the nodes, disks or zones are lost, and
+    /// limits it to one replica at a time above half of that. Nodes in maintenance and full disks
+    /// do not count: full disks still serve, and only removing replicas helps them.
     init(_ nodes: some Sequence<NodeStatus>, lostMax: UInt64) {
         var silent = 0
         var ill = 0
@@ -51,7 +51,7 @@ struct RepairLimits: Sendable {
         }
     }
 
-    /// A single loss never triggers the safeguard.
+    /// Slows or stops repair if `lost` of `count` is too large a share. A single loss never does.
     private mutating func brake(
         _ lost: Int, of count: Int, _ lostMax: UInt64, _ words: (Int) -> String
     ) {

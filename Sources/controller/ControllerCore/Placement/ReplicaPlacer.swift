@@ -4,7 +4,7 @@
 import KVBase
 import ShardCore
 
-/// All nodes as placement candidates. Mutate a copy to evaluate a choice.
+/// Chooses nodes and disks for replicas, from a snapshot of all nodes. Mutate a copy to evaluate a choice.
 struct ReplicaPlacer: Sendable {
     /// Breaks ties between nodes that spread a group over zones and hosts equally well.
     enum Preference: Sendable {
@@ -28,13 +28,14 @@ struct ReplicaPlacer: Sendable {
     }
 
     struct Disk: Sendable {
-        /// Neither failed nor full.
+        /// Whether the disk is neither failed nor full.
         var isHealthy = true
         var isSlow = false
         /// The free space as last reported, or nil if it was not reported.
         var freeBytes: UInt64?
         var totalBytes: UInt64 = 0
-        /// Equal for disks of a node that share a file system; 0 when it is not known.
+        /// Identifies the file system, so that disks of a node which share one also share free
+        /// space. It is 0 if unknown.
         var fileSystem: UInt64 = 0
         /// The bytes of the copies in progress to this disk.
         var awaitedBytes: UInt64 = 0
@@ -60,17 +61,16 @@ struct ReplicaPlacer: Sendable {
         var isSpare = false
         /// Why the node accepts no replica of any group, or nil.
         var objection: String?
-        /// The objection is waived for a replica that would otherwise be missing, or share a failure domain.
+        /// Whether `objection` is waived for a replica that would otherwise be missing, or share a failure domain.
         var isLastResort = false
-        /// The node is degraded or has a lagging replica. A copy to it may never finish, so it
-        /// ranks last.
+        /// Whether the node is degraded or has a lagging replica. A copy to it may never finish, so it ranks last.
         var isSlow = false
-        /// Repair would move a new replica away again.
+        /// Whether the node keeps failing, so that repair would move a new replica away again.
         var isReplacementDue = false
         /// The groups whose former replica on this node is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
-        /// Replicas that own no data, such as hint stores, do not count toward the node's share.
+        /// The number of replicas that own no data, such as hint stores. They do not count toward the node's share.
         var extras = 0
 
         var replicas: Int { disks.reduce(0) { $0 + $1.replicas } }
@@ -79,13 +79,14 @@ struct ReplicaPlacer: Sendable {
 
     /// The constraints for placing one replica.
     struct Wish: Sendable {
-        /// `.none` for a group that is to be formed.
+        /// The replica's group, or `.none` for one that is yet to be formed.
         var group = GroupID.none
         var bytes: UInt64 = 0
         var preference: Preference
         /// The nodes of the group's other replicas.
         var beside: [NodeID] = []
-        /// The nodes of the group's hint stores. They are taken, but no quorum depends on their failure domains.
+        /// The nodes of the group's hint stores. They cannot hold the replica, but no quorum
+        /// depends on their failure domains.
         var hintStores: [NodeID] = []
         /// The node whose replica is replaced, and the spare that took over from that node before.
         var from = NodeID.none
@@ -95,7 +96,7 @@ struct ReplicaPlacer: Sendable {
         /// Nodes that were tried and failed.
         var avoided: [NodeID] = []
         var space = SpaceRequirement.beyondReserve
-        /// The new group only serves to balance load, so it can wait for healthy nodes.
+        /// Whether the new group only serves to balance load, so that it can wait for healthy nodes.
         var isOptional = true
     }
 
@@ -108,7 +109,7 @@ struct ReplicaPlacer: Sendable {
         var isSlow: Bool
         /// Whether the disk has no free space beyond the reserve.
         var isTight: Bool
-        /// Its overlap with the group's other replicas.
+        /// The node's `Location.overlap` with the group's other replicas.
         var neighbours: Int
         var isLastResort: Bool
         var preference: Int
@@ -126,7 +127,8 @@ struct ReplicaPlacer: Sendable {
     private(set) var sites = SortedRecords<NodeID, Site>()
     /// The part of each disk that copies leave free, in percent.
     private let reservedPercent: UInt64
-    /// The nodes whose hint stores are disregarded. A quorum group lists a new replica with those.
+    /// The nodes whose hint stores or cancelled copies are disregarded. A quorum group lists a new
+    /// replica among its hint stores.
     private var vacated: [NodeID] = []
 
     init(_ sites: [Site], reservedPercent: UInt64) {
@@ -399,8 +401,8 @@ struct ReplicaPlacer: Sendable {
             : "\(free), \(quantity(Self.bytesNeeded(for: bytes))) needed"
     }
 
-    /// Free space for a copy of `bytes`: half as much again is for the snapshot that is compacted while it
-    /// arrives.
+    /// Returns the free space that a copy of `bytes` needs. The extra half is for compaction while
+    /// the snapshot arrives.
     static func bytesNeeded(for bytes: UInt64) -> UInt64 { bytes + bytes / 2 + (256 << 20) }
 
     /// The size of the largest copy that fits on an empty disk of `total` bytes.

@@ -15,7 +15,7 @@ struct ShardCuts {
         table.partitioning != .range && shard.range.start.isEmpty ? [0, 0] : shard.range.start
     }
 
-    /// Nil for a RANGE table.
+    /// The virtual ranges that a shard of a HASH table covers, or nil for a RANGE table.
     var virtualRanges: Range<Int>? {
         guard case .hash(let count, _) = table.partitioning else { return nil }
         let first = Self.virtualRange(of: shard.range.start) ?? 0
@@ -63,13 +63,15 @@ struct ShardCuts {
             isSequential: pattern == .writesInOrder || pattern == .readsInOrder)
     }
 
-    /// Where to halve a shard without samples: hashes are spread evenly, and long keys are never sampled.
+    /// Returns a key that halves a shard whose requests give no sample: the middle of a HASH shard,
+    /// or the median by size if keys are too long to be sampled.
     func unsampledMiddle(_ size: ShardReport?) -> Bytes? {
         middleVirtualRange
             ?? size?.middle.flatMap { $0.count > ShardLoad.sampledKeyBytesMax ? $0 : nil }
     }
 
-    /// The cuts just before and just after the hottest key, where they are inside the shard. Without bytes.
+    /// Returns the split keys just before and just after the hottest key, where they are inside the
+    /// shard. Their `bytesBelow` is not filled in.
     func aroundHottestKey(_ load: ShardLoad) -> [KeyProfile.Cut] {
         guard let hot = load.hottest else { return [] }
         let share = Int(load.hottestPercent) * Self.whole / 100
@@ -98,7 +100,8 @@ struct ShardCuts {
         return ShardCuts(shard: rest, table: table).cut(near: key + [0])
     }
 
-    /// Cuts between the same two marks divide the bytes between those evenly, so that no part seems free to move.
+    /// Estimates the share of the shard's bytes below a split key. Keys between the same two marks
+    /// divide those bytes evenly, so that no part seems free to move.
     private func bytesBelow(_ index: Int, of cuts: [KeyProfile.Cut], _ marks: [KeySpread.Mark])
         -> Int
     {

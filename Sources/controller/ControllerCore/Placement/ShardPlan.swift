@@ -48,11 +48,11 @@ public struct SkippedGroup: Hashable, Sendable {
 
 /// What an operation on a shard would do, and why.
 public struct ShardPlan: Hashable, Sendable {
-    /// `split`, `move` or `merge`.
+    /// The kind of operation: `split`, `move` or `merge`.
     public var kind: OperationRecord.Kind
     /// The ids of a new shard and a new group are `.none` until the operation starts.
     public var work: ShardWork
-    /// The half that moves is the new shard, whose id is not known yet.
+    /// Whether the upper half of a split moves. It is the new shard, whose ID is not known yet.
     public var movesUpper: Bool
     public var table: Table
     /// The record of `work.shard`. The plan is valid only for its epoch and group.
@@ -75,13 +75,13 @@ public struct ShardPlan: Hashable, Sendable {
     /// The reasoning, such as `the key halves 4310 requests/s`, and why any move is omitted.
     public var grounds: String
 
-    /// Nil if nothing moves.
+    /// How the records move, or nil if nothing moves.
     public internal(set) var method: MoveMethod?
     public internal(set) var forcesCopy = false
 
-    /// The first of `formsOn` is to lead the new group.
+    /// Whether the first of `formsOn` is to lead the new group.
     var choosesLeader = false
 
-    /// Some shard changes its group.
+    /// Whether some shard changes its group.
     public var moves: Bool { movesUpper || work.moving != .none }
 }

@@ -20,10 +20,9 @@ enum ShardPlanner {
         }
     }
 
-    /// The group of each virtual range of a HASH table. Every group gets its even share, give or take
-    /// one; a range stays with its group of `current` as long as that group's share has room, so a
-    /// new group takes over only its share and nothing moves between the old ones. Ranges without a
-    /// group go by highest random weight, which mixes neighbours.
+    /// Returns the group of each virtual range of a HASH table. Every group gets an even share, give or take
+    /// one. A range keeps its group in `current` while that group's share allows, so nothing moves between
+    /// existing groups. The other ranges are assigned by rendezvous hashing, which mixes neighbours.
     static func assign(virtualRanges: Int, groups: [GroupID], current: [GroupID?] = [])
         -> [GroupID]
     {

@@ -4,9 +4,9 @@
 /// at different times, so even those of one file system differ slightly, and rounding their
 /// fullness would let that noise decide.
 struct Shortlist<Rank: Comparable, Candidate> {
-    /// In thousandths. A disk that is fuller than the emptiest by less than this is as good.
+    /// A disk that is fuller than the emptiest by less than this many thousandths is as good.
     private static var tolerance: UInt64 { 125 }
-    /// In thousandths. Disks that are this close are never told apart, even at the end of the tolerance.
+    /// Disks whose fullness differs by at most this many thousandths count as equal, even at the edge of `tolerance`.
     private static var noise: UInt64 { 2 }
 
     private var rank: Rank?

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 enum TableRules {
-    /// Why this creation is refused, or nil.
+    /// Returns why the table cannot be created as requested, or nil if it can.
     static func objection(
         to request: TableRequest, splitBytesMax: Int, recordBytesMax: Int = .max,
         at formatVersion: FormatVersion

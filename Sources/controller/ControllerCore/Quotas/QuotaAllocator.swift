@@ -9,7 +9,8 @@ import ShardCore
 public struct QuotaAllocator: Sendable {
     /// Routers report twice a second. One that is silent for this long counts as idle.
     private static let reportLifetime = Nanoseconds.seconds(5)
-    /// Each router gets at least an equal part of this, so that an idle one can admit its first commands.
+    /// The fraction of a quota that is reserved equally for all routers, so that an idle one can
+    /// admit its first commands.
     private static let reservedParts = QuotaShare.whole / 20
 
     private struct Demand {
@@ -28,7 +29,7 @@ public struct QuotaAllocator: Sendable {
         var demands: [QuotaSubject: Demand]
     }
 
-    /// No result depends on the order of these dictionaries.
+    /// The latest report of each router. No result depends on the order of the dictionary.
     private var reports: [ConnectionID: Report] = [:]
 
     public init() {}
@@ -107,7 +108,7 @@ public struct QuotaAllocator: Sendable {
         return report.demands
     }
 
-    /// Millionths of `limit` for each demand. What no router needs is spread equally.
+    /// Returns each router's share of `limit`, in millionths. What no router needs is spread equally.
     private static func divide(_ limit: UInt64, by demands: [UInt64]) -> [UInt64] {
         let count = UInt64(demands.count)
         var parts = demands.map {

@@ -17,12 +17,12 @@ public enum QuotaChange: Hashable, Sendable {
 }
 
 public struct Quotas: Sendable {
-    /// Bounds the work of dividing quotas, and the number of series that routers export.
+    /// The most quotas in a cluster. It bounds the work of dividing them, and the number of series that routers export.
     static let countMax = 1_000
 
-    /// Sorted by subject.
+    /// The durable quotas, sorted by subject.
     public private(set) var stored: [Quota]
-    /// Includes changes that are not yet durable.
+    /// The quotas including changes that are not durable yet.
     private(set) var accepted: [Quota]
 
     init(_ quotas: [Quota]) {

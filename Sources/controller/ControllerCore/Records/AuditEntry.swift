@@ -11,7 +11,7 @@ public struct AuditEntry: Hashable, Sendable {
         /// The result of the request with this number. Unless `isDone`, `text` says why it failed.
         case answered(request: UInt64, isDone: Bool, text: String)
 
-        /// Set in the encoded kind if `proven` follows.
+        /// This bit is set in the encoded event type if the field `proven` follows.
         static let provenFlag: UInt8 = 2
     }
 
@@ -40,7 +40,8 @@ public struct AuditEntry: Hashable, Sendable {
     /// The hash of everything above.
     public private(set) var chainHash: Bytes
 
-    /// `hash` must be SHA-256. It is passed in because core modules import no libraries.
+    /// Creates the entry that follows `head`. `hash` must be SHA-256, and is passed in because core
+    /// modules import no libraries.
     public init(
         after head: AuditHead, at: UInt64, caller: String, proven: String? = nil, address: String,
         verb: String, event: Event, hash: (Bytes) -> Bytes

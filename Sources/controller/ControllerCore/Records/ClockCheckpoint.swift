@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// Stored every few seconds while a node is in maintenance, so that the next active controller can
-/// distinguish a clock change from elapsed time.
+/// A reading of the wall clock. It is stored every few seconds while a node is in maintenance, so
+/// that the next active controller can distinguish a clock change from elapsed time.
 struct ClockCheckpoint: Hashable, Sendable {
-    /// The key is among the settings, where controllers of the first release ignore it.
+    /// The metadata key. It is among the settings, where controllers of the first release ignore it.
     static let key = Bytes("setting/clock.shown".utf8)
 
-    /// In milliseconds since 1970.
+    /// The wall clock in milliseconds since 1970.
     var shown: UInt64
     /// The term of the controller that stored it. A later controller of the first release leaves
     /// the checkpoint unchanged.

@@ -6,10 +6,10 @@ import ShardCore
 /// The boundary between two cold shards. Stored every few minutes, so that the timer survives a
 /// failover. Times are wall-clock milliseconds since 1970.
 struct ColdBoundary: Hashable, Sendable {
-    /// Stored in the record's key, not in its value.
+    /// The shard above the boundary. It is stored in the record's key, not in its value.
     var upper: ShardID
     var since: UInt64
-    /// The last time when they were known to be cold.
+    /// When both shards were last known to be cold.
     var seen: UInt64
     /// The stored value of `seen`, or 0 if the boundary is not stored.
     var stored: UInt64 = 0

@@ -11,7 +11,7 @@ public struct DataFindings: Hashable, Sendable {
         public let table: String
         public let damage: CollectionReport.DamagedKey
 
-        /// Escaped as for `kvctl record get`.
+        /// The key, escaped as for `kvctl record get`.
         public var keyText: String { KeyText.text(damage.key) + (damage.isTruncated ? "..." : "") }
     }
 
@@ -117,7 +117,7 @@ public struct RestoredDamage: Hashable, Sendable {
 
     init() {}
 
-    /// False if the report adds nothing.
+    /// Adds a shard's damaged collections. Returns false if it has none, or was added before.
     mutating func add(_ report: CollectionReport, of shard: ShardID, in table: String) -> Bool {
         guard report.damagedCount > 0, !shards.contains(shard) else { return false }
         shards.append(shard)

@@ -6,7 +6,7 @@ import ShardCore
 
 /// An entry of the operators' event log: what the controller decided, refused or noticed, and why.
 public struct Decision: Hashable, Sendable {
-    /// The raw values are stored, from format version 3 on.
+    /// The type of an entry. The raw values are stored, from format version 3 on.
     public enum Kind: UInt8, Sendable {
         /// What was done or refused, and why.
         case decision = 0
@@ -39,11 +39,11 @@ public struct Decision: Hashable, Sendable {
     public var groups: [GroupID] = []
     /// The name of the table, which stays meaningful after a drop. Usually empty.
     public var table = ""
-    /// The audit entry that requested it or, for `.relief`, the decision that logged the finding.
-    /// Usually 0.
+    /// The number of the audit entry that caused this one or, for `.relief`, of the decision that
+    /// logged the finding. It is usually 0.
     public var cause: UInt64 = 0
-    /// From format version 6 on. The start of a round has the prediction; a later entry with the
-    /// same id has the verdict.
+    /// The prediction that starts a round of load balancing, or the verdict in a later entry with
+    /// the same check ID. It is stored from format version 6 on.
     public var check: DecisionCheck?
 
     /// The typed event, which is stored from format version 6 on.
@@ -54,7 +54,7 @@ public struct Decision: Hashable, Sendable {
     /// What happened. For an older entry it is decoded from the text on each access.
     public var event: ClusterEvent { storedEvent ?? LegacyEvents.event(of: self) ?? .plain(.other) }
 
-    /// Set in the stored kind if an event follows the cause.
+    /// This bit is set in the encoded kind if a typed event follows the cause.
     private static let eventFlag: UInt8 = 0x80
 
     public var fullText: String { check?.appended(to: text) ?? text }

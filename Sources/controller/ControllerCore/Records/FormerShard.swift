@@ -6,12 +6,13 @@ import ShardCore
 /// The fenced copy that a shard leaves in its former group after a move. It serves no requests, and
 /// is kept for a while in case the move turns out faulty. Then the group is told to delete it.
 public struct FormerShard: Hashable, Sendable {
-    /// How the shard left. Raw values are in the store, except for `copied`. Format version 7.
+    /// How the shard left its group. The raw values other than `copied` are stored, from format version 7 on.
     public enum Departure: UInt8, CaseIterable, Sendable {
         case copied = 1
         /// The records now belong to the new owner, so there is no copy to keep or to verify against.
         case handedOver = 2
-        /// Found by a metadata restore. It is kept and verified like a copy, and released like a handover.
+        /// A metadata restore found the copy, and cannot tell how the shard left. It is kept and
+        /// verified like a copy, and released like a handover.
         case unknown = 3
     }
 

@@ -2,7 +2,7 @@ import KVBase
 
 /// How a shard's records get to the target group, and why.
 public struct MoveMethod: Hashable, Sendable {
-    /// Raw values are in the store. Format version 7.
+    /// The raw values are stored, from format version 7 on.
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// The target copies the records, and serves dual reads meanwhile.
         case copy = 1

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Names an operation for operators. Never reused.
+/// Identifies an operation. IDs are never reused.
 public struct OperationID: IntegerIdentity {
     public let rawValue: UInt32
     public init(rawValue: UInt32) { self.rawValue = rawValue }
@@ -37,7 +37,7 @@ public struct LogEnd: Hashable, Comparable, Sendable {
 /// The stored state of a multi-step job, such as a split. Each step is stored before it runs, so
 /// that the next controller can resume the operation.
 public struct OperationRecord: Hashable, Sendable {
-    /// Raw values are in the store.
+    /// What an operation does. The raw values are stored, so they never change.
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// Replaces one replica of a group with a new one on another node.
         case replaceReplica = 1
@@ -83,7 +83,7 @@ public struct OperationRecord: Hashable, Sendable {
         /// Compares the replicas of live tables and checks their collections, in the step `verifying`. Format version 7.
         case verifyTables = 20
 
-        /// Whether it brings one new replica into a group.
+        /// Whether an operation of this kind adds one new replica to a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
 
         var canPause: Bool {
@@ -95,15 +95,16 @@ public struct OperationRecord: Hashable, Sendable {
             }
         }
 
-        /// Whether it works on a hidden table.
+        /// Whether an operation of this kind restores into a hidden table.
         var restoresTable: Bool { self == .restoreTable || self == .drill }
     }
 
-    /// Raw values are in the store. `replaceReplica` and `addReplica` run from `creating` to
-    /// `swapping`, and shard operations from `forming` to `merging`, skipping what they do not
-    /// need. A backup has only `writing`, and its verification `reading`. A table restore runs
-    /// `copying`, `naming` and `writing`; a drill runs `reading` (of the live table) and `copying`.
-    /// Both enter `declining` when abandoned. Every other kind has `moving`.
+    /// The step at which a new controller resumes an operation. The raw values are stored, so they never change.
+    ///
+    /// `replaceReplica` and `addReplica` run from `creating` to `swapping`, and shard operations from `forming` to
+    /// `merging`, skipping what they do not need. A backup has only `writing`, and its verification `reading`. A table
+    /// restore runs `copying`, `naming` and `writing`; a drill runs `reading` (of the live table) and `copying`. Both
+    /// enter `declining` when abandoned. Every other kind has `moving`.
     public enum Step: UInt8, CaseIterable, Sendable {
         /// The new replica is being created, empty.
         case creating = 1
@@ -127,7 +128,8 @@ public struct OperationRecord: Hashable, Sendable {
         case splitting = 22
         /// The source is fenced, and the target is activated or takes over. Only here do clients wait.
         case switching = 23
-        /// Cancelled or given up in `switching`: the target is asked to decline, then the owner takes the shard back.
+        /// The move was aborted in `switching`. The target promises to refuse the shard, and then
+        /// the source serves it again.
         case declining = 24
         /// The target copies the records, and serves requests with the help of the source.
         case copying = 25
@@ -148,44 +150,44 @@ public struct OperationRecord: Hashable, Sendable {
     public var id: OperationID
     public var kind: Kind
     public var step: Step
-    /// `operator`, or the rule that asked.
+    /// Who started the operation: `operator`, or the name of a rule.
     public var origin: String
     public var reason: String
     /// The node-wide operation that this one is part of, or `.none`.
     public var parent: OperationID
-    /// `.none` for operations on a node.
+    /// The group that the operation changes, or `.none` for operations on a node.
     public var group: GroupID
     /// The replica to replace, if any, or the leader for a transfer. Operations on a node set only
     /// the node.
     public var old: Placement
     /// The new replica, or the next leader. Its node is `.none` if the controller chooses.
     public var new: Placement
-    /// The node of `new` was a spare before it took over from the node of `old`. Cleared in a finished
-    /// repair once an operator has decided whether the node of `old` is a spare.
+    /// Whether the node of `new` was a spare before it took over from the node of `old`. It is cleared in a
+    /// finished repair once an operator has decided whether the node of `old` is a spare.
     public var wasSpare: Bool
     /// Nodes that were tried and failed.
     public var avoided: [NodeID]
     public var isCancelled: Bool
-    /// An operator asked for the cancellation.
+    /// Whether an operator, rather than the controller, asked for the cancellation.
     public var isStopped: Bool
     /// Whether the operation waits to be resumed, because an operator paused it or replicas were
     /// found to differ.
     public var isPaused: Bool
-    /// Set only for operations on shards.
+    /// The shards and groups of a split, move or merge. It is nil for other kinds.
     public var work: ShardWork?
     /// How the operation ended, or the reason for its latest step.
     public var outcome: String
-    /// Wall clock in milliseconds since 1970; 0 for not yet.
+    /// When the operation started, last changed and ended, in milliseconds since 1970. Each is 0 until then.
     public var startedAt: UInt64
     public var changedAt: UInt64
     public var endedAt: UInt64
     /// For a quorum recovery, the end of the log from which the group continues.
     var end: LogEnd?
-    /// This is set in `restoreTable` and `drill`.
+    /// The state of a `restoreTable` or `drill`. It is nil for other kinds.
     public internal(set) var restore: RestoreRecord?
-    /// This is set in `swapTables`.
+    /// The state of a `swapTables`. It is nil for other kinds.
     public internal(set) var swap: SwapRecord?
-    /// This is set in `verifyTables`.
+    /// The state of a `verifyTables`. It is nil for other kinds.
     public internal(set) var verification: VerificationRecord?
 
     /// The origin and reason of operations that an operator requested.

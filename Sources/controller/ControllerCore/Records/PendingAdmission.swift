@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Stored with a new node's record, and deleted at its first heartbeat. A node that missed the answer registers again
-/// without an id, perhaps at another controller, which would otherwise take it for a wiped node.
+/// Records which process was given a new node ID, until its first heartbeat. A node that missed the response registers
+/// again without an ID, perhaps at another controller, which would otherwise take it for a wiped node.
 struct PendingAdmission: Hashable, Sendable {
     /// The keys are among the settings, where older controllers ignore them, because nodes join a
     /// new cluster before its format version is raised.
@@ -20,7 +20,7 @@ struct PendingAdmission: Hashable, Sendable {
 }
 
 extension PendingAdmission {
-    /// Nil for any other record.
+    /// Decodes an admission. Fails for any other metadata record.
     init?(_ record: MetadataRecord) {
         guard record.key.starts(with: Self.prefix),
             let id = UInt32(String(decoding: record.key[Self.prefix.count...], as: UTF8.self)),
@@ -30,9 +30,9 @@ extension PendingAdmission {
     }
 }
 
-/// The caller stores the change that each mutation returns.
+/// Tracks the new nodes that have not sent a heartbeat yet. The caller stores the change that each mutation returns.
 struct PendingAdmissions: Sendable {
-    /// For look-up only.
+    /// The process that was given each node ID. Its iteration order is never used.
     private var incarnations: [NodeID: UInt64] = [:]
 
     init(_ stored: [PendingAdmission]) {
@@ -46,7 +46,7 @@ struct PendingAdmissions: Sendable {
         return PendingAdmission(node: node, incarnation: incarnation).put
     }
 
-    /// Nil if the node has none.
+    /// Returns the change that deletes the node's admission, or nil if it has none.
     mutating func remove(_ node: NodeID) -> MetadataChange? {
         guard incarnations.removeValue(forKey: node) != nil else { return nil }
         return .delete(key: PendingAdmission.key(node))

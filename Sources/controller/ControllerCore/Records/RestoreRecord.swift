@@ -15,9 +15,10 @@ public struct RestoreRequest: Hashable, Sendable {
     public var recoveryPoints: [Sequencer]
     /// The estimated size of the records in the backup.
     public var bytes: UInt64
-    /// Part of a site restore: the table keeps its ID if that is free.
+    /// Whether the table keeps its ID if that is free, as in the restore of a whole cluster.
     public var keepsID: Bool
-    /// False for a sloppy or weak table if enough replicas were missing to have lost a write.
+    /// Whether the backup has every acknowledged write. It may not for a sloppy or weak quorum
+    /// table of which too many replicas were missing.
     public var hasEveryWrite = true
     /// The size of the keys and values to read, or nil if unknown. `bytes` is the compressed size.
     public var uncompressedBytes: UInt64?
@@ -36,7 +37,7 @@ public struct RestoreRequest: Hashable, Sendable {
     public var setMembers: [String] = []
     /// The `tableBytes` of all members, if they are restored together.
     public var setBytes: UInt64 = 0
-    /// The shards of `source`, or of a member that is restored with it, were in several groups.
+    /// Whether the shards of `source`, or of a table that is restored with it, were in several groups.
     public var wasSpread = false
 
     public init(
@@ -81,10 +82,10 @@ struct ShardRestorePoint: Hashable, Sendable {
     }
 }
 
-/// The work of an operation that takes a table out of the backup. The table is hidden until all its records are there:
-/// no map shows it. A shard of it is `active` once it is whole, and `creating` before.
+/// The stored state of a table restore or drill. The table is hidden from the map until all its
+/// records are restored. Each of its shards is `creating` until it is complete, and then `active`.
 public struct RestoreRecord: Hashable, Sendable {
-    /// If shards have restore points, each uses its own point in time.
+    /// The records to read from the backup. An entry in `proofs` overrides the recovery point for its shard.
     public var records: ArchivedRecords
     /// The name of the table in the backup.
     public var source: String
@@ -94,7 +95,8 @@ public struct RestoreRecord: Hashable, Sendable {
     public var bytes: UInt64
     /// The restore point of each hidden shard, in order. Empty if they all share one.
     var proofs: [ShardRestorePoint] = []
-    /// As in `RestoreSource`, from format version 6 on. The secrets themselves are never stored.
+    /// The backup to read from, as in `RestoreSource`. It is stored from format version 6 on, but
+    /// its secrets never are.
     var location = ""
     var needsSecrets = false
     var skipsGaps = false

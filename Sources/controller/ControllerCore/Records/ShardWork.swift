@@ -26,9 +26,9 @@ public struct SplitRequest: Hashable, Sendable {
     public var at: Bytes?
     /// Where one half moves, or nil if both stay.
     public var to: MoveTarget?
-    /// Which half moves; nil for the one with fewer bytes.
+    /// Whether the lower half moves. With nil, the half with fewer bytes does.
     var movesLower: Bool?
-    /// The half is copied even if it could be handed over.
+    /// Whether the half is copied even if it could be handed over.
     public var forcesCopy = false
 
     public init(table: String, shard: ShardID? = nil, at: Bytes? = nil, to: MoveTarget? = .any) {
@@ -65,9 +65,9 @@ public struct ShardWork: Hashable, Sendable {
     /// The epochs of `shard` and of `neighbour` when the work was planned.
     public var epoch: Epoch
     public var neighbourEpoch: Epoch
-    /// Nil if nothing moves, and for the copies of a cluster that makes no handovers. It never changes
-    /// during `switching`, because a takeover and an activation must not compete for one epoch.
-    /// `OperationRecord` stores it, at its end.
+    /// How the records move. It is nil if nothing moves, and in a cluster that makes no handovers.
+    /// It never changes during `switching`, because a takeover and an activation must not compete
+    /// for one epoch. `OperationRecord` encodes it as its last field.
     public internal(set) var method: MoveMethod?
 
     public var isHandover: Bool { method?.isHandover == true }

@@ -176,7 +176,7 @@ public struct GroupRecord: Hashable, Sendable {
     /// In a quorum group, the replicas besides the owners: hint replicas and joining owners.
     var others: [Placement] = []
 
-    /// All replicas.
+    /// The owners followed by `others`.
     var members: [Placement] { others.isEmpty ? group.placements : group.placements + others }
 
     var isComplete: Bool {
@@ -218,7 +218,7 @@ public struct GroupRecord: Hashable, Sendable {
         writer.write(list: others) { writer, placement in placement.encode(into: &writer) }
     }
 
-    /// - Parameter wanted: defaults to the number of placements.
+    /// `wanted` defaults to the number of placements.
     public init(group: Group, createdMask: UInt8 = 0, wanted: Int? = nil, others: [Placement] = [])
     {
         self.group = group
@@ -234,7 +234,7 @@ public struct GroupRecord: Hashable, Sendable {
                 .malformed, "corrupt group record: too many replicas (\(group.placements.count))")
         }
         createdMask = try reader.readUInt8()
-        // Groups of earlier versions are whole.
+        // Records of earlier versions lack the field, and describe groups with all their replicas.
         wanted = reader.isAtEnd ? UInt8(group.placements.count) : try reader.readUInt8()
         guard !group.isRaftGroup else { return }
         others = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
@@ -275,7 +275,8 @@ public struct DurableState {
     var termRevision: Revision = .none
     var activeController: (holder: String, revision: Revision)?
     public var ids = IDAllocators()
-    /// Lost metadata may have issued node ids below this one. `.none` without a restore.
+    /// After a metadata restore, the lost metadata may have issued node IDs below this one. It is
+    /// `.none` without a restore.
     var issuedBelow = NodeID.none
     /// The time of the last metadata restore in milliseconds since 1970, or 0.
     var restoredAt: UInt64 = 0
@@ -298,7 +299,7 @@ public struct DurableState {
     /// When each node's maintenance ends, in milliseconds since 1970.
     var maintenances: [(NodeID, UInt64)] = []
     var probations: [(NodeID, Probation.Record)] = []
-    /// The starts of `StoredTimer`s.
+    /// When each node was stopped cleanly, and when its repair was first postponed; see `StoredTimer`.
     var stops: [(node: NodeID, at: UInt64)] = []
     var zoneWaits: [(node: NodeID, at: UInt64)] = []
     var repairPause: UInt64?
@@ -312,8 +313,8 @@ public struct DurableState {
     public var quotas: [Quota] = []
     var routers: [(slot: UInt32, member: RouterMember)] = []
 
-    /// Throws `.newer` if a later release wrote the records, and `.storageFailed`, naming the
-    /// record, if one cannot be read.
+    /// Decodes all records. Throws `.newer` if a later release wrote them, and `.storageFailed`,
+    /// naming the record, if one cannot be read.
     public init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {
         let level = snapshot.records.first { $0.key == StoreKey.formatVersion }
         if let mark = level.flatMap({ try? FormatVersionMarker($0.value) }) {
@@ -397,9 +398,9 @@ public struct DurableState {
                 try AuditHead(from: &reader)
             }
         } else if try formatUpgrade.take(key, value) {
-            // Before the settings, among which some of its records are.
+            // This precedes the settings, because some of its keys are among them.
         } else if try security.take(key, value) {
-            // It keeps them by itself.
+            // `security` has stored the record.
         } else if let admission = PendingAdmission(record) {
             admissions.append(admission)
         } else if key == ClockCheckpoint.key {

@@ -14,8 +14,9 @@ public struct SwapRecord: Hashable, Sendable {
 
     func includes(_ table: TableID) -> Bool { table == first.id || table == second.id }
 
-    /// The two tables after the swap. `time`: Unix milliseconds. `isWithPartners`: whether a table shares one group
-    /// with the other members of its set, or is on its way there. The table that takes its name must then join them.
+    /// Returns the two tables after the swap at `time`, in milliseconds since 1970.
+    /// `isWithPartners` says whether a table shares one group with the rest of its colocated set,
+    /// or is being moved there. The table that takes its name must then join them.
     func exchanged(at time: UInt64, isWithPartners: (TableID) -> Bool) -> [Table] {
         [(first, second), (second, first)].map { own, other in
             var table = own

@@ -19,7 +19,7 @@ public struct VerificationRecord: Hashable, Sendable {
 
     /// The table that the operator named; nil for all tables.
     public let tableName: String?
-    /// Tables that are created after the start have higher IDs.
+    /// The highest table ID to verify. Tables that are created after the start have higher IDs.
     let lastTable: TableID
     /// Everything below this table and routed key is verified.
     private(set) var nextTable: TableID
@@ -28,7 +28,7 @@ public struct VerificationRecord: Hashable, Sendable {
     public private(set) var shardCount: UInt64 = 0
     public private(set) var recordCount: UInt64 = 0
     public private(set) var collectionCount: UInt64 = 0
-    /// Shards of which some replica was not compared.
+    /// The number of shards of which some replica was not compared.
     public private(set) var partialShardCount: UInt64 = 0
     public private(set) var findings = DataFindings()
 
@@ -51,7 +51,8 @@ public struct VerificationRecord: Hashable, Sendable {
         return awaits(shard) && compareBytes(shard.range.start, first) <= 0
     }
 
-    /// Precondition: `isNext(result.shard)`, and no earlier table remains.
+    /// Records a shard's result and advances past it. Precondition: `isNext(result.shard)`, and no
+    /// earlier table remains.
     mutating func add(_ result: ShardResult) {
         let shard = result.shard
         nextTable = shard.range.end == nil ? TableID(shard.table.rawValue + 1) : shard.table

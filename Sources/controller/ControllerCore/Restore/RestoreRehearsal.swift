@@ -8,7 +8,7 @@ public struct RestoreRehearsal {
         case starts
         /// An earlier attempt is restoring the same recovery point.
         case running(OperationID)
-        /// An earlier attempt has restored it.
+        /// An earlier attempt has already restored the same recovery point.
         case restored
         case refused(DatabaseError)
     }
@@ -16,7 +16,7 @@ public struct RestoreRehearsal {
     private var controller: Controller
     private let now: Instant
 
-    /// `settings`: runtime settings that will be applied before the restores start.
+    /// Copies the controller and applies `settings`, the runtime settings that will change before the restores start.
     public init(
         _ controller: Controller, settings: [(name: String, value: String)] = [], now: Instant
     ) {

@@ -17,7 +17,7 @@ public struct RestoreSources: Sendable {
     public struct Probe: Sendable {
         public let node: String
         fileprivate let command: UInt64
-        /// Nil until the node responds.
+        /// Whether the node could read the object, or nil until it responds.
         public fileprivate(set) var result: Result<Void, DatabaseError>?
     }
 
@@ -36,7 +36,7 @@ public struct RestoreSources: Sendable {
 
     private static let orderInterval = Nanoseconds.seconds(1)
 
-    /// All for look-up only.
+    /// The credentials and key of each running restore. Its iteration order is never used.
     private var secrets: [OperationID: RestoreSource.Secrets] = [:]
     private var orders: [OperationID: [ShardID: Order]] = [:]
     private var probes: [UInt64: [Probe]] = [:]
@@ -67,7 +67,7 @@ public struct RestoreSources: Sendable {
         if secrets != .empty { self.secrets[id] = secrets }
     }
 
-    /// The operation no longer reads.
+    /// Discards the secrets and commands of a restore that no longer reads from the backup.
     mutating func end(_ id: OperationID) { (secrets[id], orders[id]) = (nil, nil) }
 
     /// Returns why the shard cannot be read. Only `storageFailed` is permanent.

@@ -4,13 +4,13 @@
 import KVBase
 import ShardCore
 
-/// All shards as of one revision of the metadata store. A copy shares what did not change since.
+/// All shards as of one revision of the metadata store. Copies are cheap, because they share unchanged storage.
 public struct StandbyShards: Sendable {
     public static var prefix: Bytes { StoreKey.shardPrefix }
 
     public private(set) var revision: Revision
     private(set) var shards = SortedRecords<ShardID, Shard>()
-    /// For look-up only.
+    /// The number of shards in each group. Its iteration order is never used.
     private(set) var counts: [GroupID: Int] = [:]
 
     /// Creates an empty set, to be filled with `load`.

@@ -19,7 +19,8 @@ public struct RouterIdentity: Hashable, Comparable, Sendable {
         (left.name, left.resp, left.admin) < (right.name, right.resp, right.admin)
     }
 
-    /// Equal loopback addresses do not count, because every machine has its own.
+    /// Whether both routers listen on the same addresses. Loopback addresses do not count, because
+    /// every machine has its own.
     func hasAddresses(of other: Self) -> Bool {
         resp == other.resp && admin == other.admin
             && [resp, admin].contains { (try? SocketAddress.parse($0))?.isLoopback == false }
@@ -76,7 +77,7 @@ extension RouterMember {
     }
 }
 
-/// Limits what a peer's greeting can add to the metadata. A host name with its port fits.
+/// Truncates text from a router, to limit what it can add to the metadata. A host name with its port fits.
 private func bounded(_ text: String) -> String {
     text.utf8.count <= 260 ? text : String(text.unicodeScalars.prefix(260))
 }

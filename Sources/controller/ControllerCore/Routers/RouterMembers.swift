@@ -3,22 +3,23 @@
 import KVBase
 
 public enum RouterEvent: Sendable {
-    /// All routers that are connected now. At least twice a second.
+    /// All routers that are connected now. The runtime sends this at least twice a second.
     case connected([ConnectedRouter])
     /// The router's connection closed after it announced a shutdown.
     case stopped(RouterIdentity)
 }
 
-/// A router becomes a member by connecting, and stays one until it is removed or replaced.
+/// Tracks which routers belong to the cluster. A router becomes a member by connecting, and stays
+/// one until it is removed or replaced.
 public struct RouterMembers: Sendable {
     static let countMax = 1_000
     /// A router that reconnects within this time, as after a certificate change, was never down.
     static let reconnectGrace = Nanoseconds.seconds(2)
-    /// The same for a router that this controller has not seen yet, which may be backing off.
+    /// How long after a controller failover a router has to reconnect before it counts as down. It may be backing off.
     static let takeoverGrace = Nanoseconds.seconds(5)
 
     private struct Entry {
-        /// Its key in the metadata; reused after a removal.
+        /// The number in the router's metadata key. It is reused after a removal.
         let slot: UInt32
         var member: RouterMember
         var wasSeen = false
@@ -28,7 +29,7 @@ public struct RouterMembers: Sendable {
         var isConnected: Bool { wasSeen && missingSince == nil }
     }
 
-    /// Sorted by slot. Identities are unique.
+    /// The members, sorted by slot. No two have the same identity.
     private var entries: [Entry]
     /// Slots whose record in the metadata is out of date.
     private var unsaved: Set<UInt32> = []
@@ -44,7 +45,7 @@ public struct RouterMembers: Sendable {
         entries.count { $0.member.state == state }
     }
 
-    /// `wallClock` is in Unix milliseconds.
+    /// Updates the members' states. `wallClock` is in milliseconds since 1970.
     mutating func handle(_ event: RouterEvent, now: Instant, wallClock: UInt64) {
         switch event {
         case .connected(let routers): observe(routers, now: now, wallClock: wallClock)
@@ -119,8 +120,8 @@ public struct RouterMembers: Sendable {
         unsaved.insert(UInt32(free))
     }
 
-    /// The missing member that a new router replaces: itself before an address change or a
-    /// rename, or else any if the list is full. Stopped members go first, then the oldest.
+    /// Returns the slot of the disconnected member that a new router replaces: one with its name or
+    /// its addresses, or else any if the list is full. Stopped members go first, then the oldest.
     private func slot(replacedBy identity: RouterIdentity) -> UInt32? {
         func rank(_ entry: Entry) -> (Int, UInt64, UInt32) {
             (entry.member.state == .stopped ? 0 : 1, entry.member.since, entry.slot)

@@ -42,13 +42,14 @@ extension ClusterView {
         return nil
     }
 
-    /// What has happened to a node within `quiet`, or nil.
+    /// Returns an explanation if the node has not been stable for `quiet`, and otherwise nil.
     func unrest(on node: NodeStatus, within quiet: Nanoseconds) -> String? {
         guard !node.isSettled(for: quiet, now: now) else { return nil }
         return "\(node.record.name) has not been stable for \(RuntimeSetting.written(quiet))"
     }
 
-    /// What has happened to a group or one of its nodes within `quiet`, or nil. The controller's own transfers do not count.
+    /// Returns an explanation if the group's leadership or one of its nodes has not been stable for
+    /// `quiet`, and otherwise nil. The controller's own transfers do not count.
     func unrest(
         in group: GroupStatus, within quiet: Nanoseconds,
         ignoring isIgnored: (NodeStatus) -> Bool = { _ in false }
@@ -71,13 +72,15 @@ extension ClusterView {
             && !expectsRepair
     }
 
-    /// An optional copy could occupy the disk that the repair of a lagging follower is about to need.
+    /// Whether a lagging follower may soon be repaired. An optional copy could then occupy the disk
+    /// that the repair needs.
     private var expectsRepair: Bool {
         mode(of: .repair) == .auto
             && rules.lag.expectsRepair(patience: runtime.time(.lagAfter), now: now)
     }
 
-    /// An operation that is paused, finds no node or waits for a failed group may stall for days.
+    /// Whether the operation can advance now. One that is paused, finds no node or waits for a
+    /// failed group may stall for days.
     private func makesProgress(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return false }

@@ -5,7 +5,8 @@ import QuorumCore
 import ShardCore
 
 extension ClusterView {
-    /// Whether the group's leader reaches a replica whose node is down for the controller. Such a replica still serves.
+    /// Whether the group's leader reaches a replica whose node the controller considers down. Such
+    /// a replica still serves.
     func isHeardByLeader(_ placement: Placement, in group: GroupStatus) -> Bool {
         guard nodes[placement.node]?.health == .down, group.isServing,
             let leader = nodes[group.leader.node], leader.isLive,
@@ -24,7 +25,8 @@ extension ClusterView {
         }
     }
 
-    /// Why a live node has long reported no replica of the group: it lost the replica, or never created it.
+    /// Returns an explanation if a live node has long reported no replica of the group, because it
+    /// lost the replica or never created it.
     func absence(of group: GroupID, from node: NodeStatus, now: Instant) -> String? {
         guard node.isLive, node.hasReported, let status = groups[group],
             let index = status.placementIndex(node: node.record.id), status.reports[index] == nil
@@ -45,7 +47,7 @@ extension ClusterView {
         }
     }
 
-    /// The group's healthy replicas, not counting the one at `placement`.
+    /// Returns the number of the group's healthy replicas, not counting the one at `placement`.
     func goodReplicas(of group: GroupStatus, besides placement: Placement) -> Int {
         group.record.placements.indices.count { index in
             group.record.placements[index] != placement && isGood(index, in: group)
@@ -59,7 +61,7 @@ extension ClusterView {
             && group.reports[index]?.state == .active && isUpToDate(placement.replica)
     }
 
-    /// Why the replica that a repair would replace can stay, or nil.
+    /// Returns why a running repair is no longer needed, or nil if it still is.
     func needlessness(of record: OperationRecord, in group: GroupStatus) -> String? {
         guard let index = group.placementIndex(replica: record.old.replica),
             !isSpreadBetter(group, without: record.old, on: record.new.node)
@@ -69,7 +71,7 @@ extension ClusterView {
             ? "the leader of group \(record.group) can still reach \(name(record.old.node))" : nil
     }
 
-    /// Whether the group's replicas share zones and hosts less with the one of `old` on another node.
+    /// Whether moving the replica `old` to `node` makes the group's replicas share fewer zones and hosts.
     func isSpreadBetter(_ group: GroupStatus, without old: Placement, on node: NodeID) -> Bool {
         func location(_ id: NodeID) -> Location {
             nodes[id]?.location ?? Location()

@@ -86,7 +86,7 @@ protocol ClusterView {
 }
 
 extension ClusterView {
-    /// Chooses the node that takes a replica over: `only`, if that is given.
+    /// Plans the move of the replica `old` to the best node, or to `only` if that is given.
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
         with only: NodeID = .none, heir: NodeID? = nil, among placer: ReplicaPlacer
@@ -109,12 +109,13 @@ extension ClusterView {
         }
     }
 
-    /// Whether a rule leaves something alone because it could not act on it in the last minute.
+    /// Whether the rule must skip the subject, because it failed to act on it within the last minute.
     func isRefused(_ rule: RuleName, _ subject: Refusals.Subject) -> Bool {
         refusals.isRecent(rule, subject, now: now)
     }
 
-    /// The operation for which a rule leaves something alone, because an operator stopped it.
+    /// Returns the rule's latest matching operation that an operator stopped within `hold.cancel`.
+    /// The rule must not retry it.
     func stopped(
         _ rule: RuleName, now: Instant, where matches: (OperationRecord) -> Bool
     ) -> OperationID? {
@@ -144,7 +145,8 @@ extension ClusterView {
         return loads.operations(of: group)
     }
 
-    /// The shards of a group that its leader named, busiest first. Empty when the report is old.
+    /// Returns the group's shards that its leader's load report lists, busiest first. The result is
+    /// empty if the report is old.
     func reportedShards(of group: GroupID, now: Instant) -> [(load: ShardLoad, shard: Shard)] {
         guard rate(of: group, now: now) != nil, let leader = serving(group) else { return [] }
         return loads.shards(namedBy: leader).compactMap { id in

@@ -17,14 +17,14 @@ struct ColdShardRule: Rule {
 
     /// The combined usage of the two shards at a boundary.
     private struct Usage {
-        /// In small reads per second.
+        /// The load, as an equivalent number of small reads per second.
         var load: UInt64
         var bytes: UInt64
     }
 
-    /// Seams checked per evaluation.
+    /// The most boundaries that one evaluation checks.
     private static let seamsMax = 256
-    /// Both shards together must have less than this part of `split.rate`.
+    /// Two shards are cold if their combined load is below `split.rate` divided by this.
     private static let coldPart: UInt64 = 10
 
     /// In milliseconds: how long two shards still count as cold without reports, as during a
@@ -32,12 +32,12 @@ struct ColdShardRule: Rule {
     private static let coldGapMax: UInt64 = 1_200_000
     private static let coldNoteInterval: UInt64 = 600_000
 
-    /// In order of tables and keys.
+    /// The boundaries to check, in order of table and key.
     private var seams: [Seam] = []
     private var areSeamsStale = true
-    /// The seam that was checked last.
+    /// The index in `seams` that was checked last.
     private var cursor = 0
-    /// Seams whose two sides have been cold without a break, by the upper shard.
+    /// The boundaries whose two shards have been cold without a break, by the ID of the upper shard.
     private var coldSeams = SortedRecords<ShardID, ColdBoundary>()
 
     init(stored: [ColdBoundary] = []) {
@@ -75,8 +75,8 @@ struct ColdShardRule: Rule {
         return mode(for: seam, in: cluster).objectionToProposals
     }
 
-    /// By default, a merge needs no approval if it undoes nothing that an operator did, and if the controller may
-    /// split again when the load returns.
+    /// Returns the mode for merging at this boundary. By default, a merge needs no approval if it undoes
+    /// nothing that an operator did, and if the controller may split again when the load returns.
     private func mode(for seam: Seam, in cluster: any ClusterView) -> RuleMode {
         guard cluster.runtime.explicit(.mergeCold) == nil, cluster.mode(of: .hotShard) == .auto,
             cluster.histories[seam.upper]?.isCutAutomatically == true,
@@ -133,7 +133,7 @@ struct ColdShardRule: Rule {
         return nil
     }
 
-    /// The wall clock may go back a little.
+    /// Returns the elapsed milliseconds, or 0 if the wall clock went back.
     private func passed(_ from: UInt64, _ to: UInt64) -> UInt64 { to > from ? to - from : 0 }
 
     private mutating func forget(
@@ -193,7 +193,7 @@ struct ColdShardRule: Rule {
             && usage.bytes <= cluster.runtime[.mergeBytes]
     }
 
-    /// Nil when not known.
+    /// Returns the combined load and size of the boundary's two shards, or nil if either is unknown.
     private func usage(of seam: Seam, in cluster: any ClusterView) -> Usage? {
         guard let lower = cluster.shards[seam.lower], let upper = cluster.shards[seam.upper],
             let one = loadMax(of: lower, in: cluster), let other = loadMax(of: upper, in: cluster),

@@ -6,10 +6,12 @@ import ShardCore
 struct DamageFinder: Sendable {
     typealias Damage = Repair.Damage
 
-    /// When leaders last heard replicas whose nodes are down for the controller. For look-up only.
+    /// When a leader last heard from each replica whose node the controller considers down. Its
+    /// iteration order is never used.
     private var heardByLeaderAt: [ReplicaID: Instant] = [:]
 
-    /// `heard` names the nodes that are down for the controller, but whose replicas are kept because leaders reach them.
+    /// Returns the replicas to replace. `heard` names the nodes that the controller considers down,
+    /// but whose replicas are kept because leaders reach them.
     mutating func lost(in cluster: any ClusterView) -> (damages: [Damage], heard: [String]) {
         let now = cluster.now
         recordLeaderContacts(in: cluster, now: now)
@@ -79,8 +81,8 @@ struct DamageFinder: Sendable {
         }
     }
 
-    /// A new leader has heard no follower yet, and any follower may be late once. So `repair.after` counts from the
-    /// last contact with any leader.
+    /// Records which replicas on down nodes their leaders still reach. `repair.after` counts from the last contact with
+    /// any leader, because a new leader has heard from no follower yet, and any follower may be late once.
     private mutating func recordLeaderContacts(in cluster: any ClusterView, now: Instant) {
         let patience = cluster.runtime.time(.repairAfter)
         heardByLeaderAt = heardByLeaderAt.filter { now - $0.value < patience }

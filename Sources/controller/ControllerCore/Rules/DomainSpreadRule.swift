@@ -4,17 +4,17 @@ import KVBase
 import ShardCore
 
 struct DomainSpreadRule: Rule {
-    /// Groups for which one pass searches a node.
+    /// The most groups for which one evaluation searches a target node.
     private static let searchesMax = 8
 
-    /// The next pass begins after this group, so those that cannot move keep no other waiting.
+    /// The next evaluation begins after this group, so that groups which cannot move do not starve the others.
     private var cursor = GroupID.none
 
     func interval(_ settings: ControllerSettings) -> Nanoseconds { .seconds(10) }
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let (now, mode) = (cluster.now, cluster.mode(of: .repair))
-        // Lost replicas come first, and the brakes of repair apply here too.
+        // Lost replicas come first, and the limits of repair apply here too.
         guard mode != .off, now - cluster.activeSince >= cluster.settings.takeOverGrace,
             !cluster.rules.repair.hasWork, cluster.rules.repair.pauseReason == nil,
             var search = SpreadSearch(cluster)
@@ -59,7 +59,7 @@ struct DomainSpreadRule: Rule {
 }
 
 extension ClusterView {
-    /// The next step of `DomainSpreadRule` among the allowed groups, without its holds.
+    /// Returns the next move of `DomainSpreadRule` among the allowed groups, ignoring the rule's waiting times.
     func replicaToSpread(isAllowed: (GroupID) -> Bool) -> (plan: Replacement, reason: String)? {
         guard let search = SpreadSearch(self) else { return nil }
         for id in search.groups {
@@ -78,14 +78,14 @@ private struct SpreadSearch {
     let groups: [GroupID]
 
     private let cluster: any ClusterView
-    /// For look-up only.
+    /// The zone and host of each node. Its iteration order is never used.
     private let locations: [NodeID: Location]
     private var placer: ReplicaPlacer
     private let candidates: [ReplicaPlacer.Site]
     /// The zones of the candidates, without hosts.
     private let zones: [Location]
 
-    /// Nil if no group has any overlap.
+    /// Fails if no group has replicas that share a zone or host.
     init?(_ cluster: any ClusterView) {
         var locations: [NodeID: Location] = [:]
         for node in cluster.nodes.elements { locations[node.record.id] = node.location }
@@ -142,7 +142,7 @@ private struct SpreadSearch {
 
     mutating func take(_ plan: Replacement) { placer.take(plan.new, bytes: plan.bytes) }
 
-    /// Names the host if the replica shares one, otherwise the zone.
+    /// Describes the failure domain that the move resolves: the host if the replica shares one, and otherwise the zone.
     func reason(_ plan: Replacement) -> String {
         let own = locations[plan.old.node] ?? Location()
         let all = (cluster.groups[plan.group]?.record.placements ?? []).compactMap {

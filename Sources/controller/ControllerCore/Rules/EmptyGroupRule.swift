@@ -1,4 +1,4 @@
-// Groups that lost all their shards are dissolved: they cost heartbeats, and places on nodes.
+// Dissolves groups that have lost all their shards, because they cost heartbeats and replica slots on nodes.
 
 import KVBase
 import ShardCore
@@ -54,7 +54,7 @@ struct EmptyGroupRule: Rule {
         ]
     }
 
-    /// The end of the group's log records where its keys went, so the data backup must have it.
+    /// Whether the data backup has the group's whole log, whose end records where its keys went.
     private func isBackedUpWhole(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
         guard cluster.hasDataBackup, group.record.isRaftGroup else { return true }
         let leader = group.placementIndex(node: group.leader.node).flatMap { group.reports[$0] }

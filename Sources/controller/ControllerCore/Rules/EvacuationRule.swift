@@ -8,7 +8,7 @@ struct EvacuationRule: Rule {
     /// The latest request to a group's leader.
     private struct Attempt: Sendable {
         let term: Term
-        /// Earlier requests in the same term.
+        /// The number of earlier requests in the same term.
         let number: Int
         let retryAt: Instant
     }
@@ -74,7 +74,7 @@ struct EvacuationRule: Rule {
         return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals
     }
 
-    /// A leader on probation serves well for now, so it only yields to a follower that is ready.
+    /// Moves a leader off a node on probation. It still serves well, so it yields only to a follower that is ready.
     private func ask(
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {
@@ -84,8 +84,7 @@ struct EvacuationRule: Rule {
         return .transferLeader(group.record.id, to: ready[attempt % ready.count].record.id)
     }
 
-    /// A degraded leader is asked to transfer its leadership. If that keeps failing, an election is
-    /// held.
+    /// Asks a degraded leader to transfer its leadership. If that keeps failing, an election is held.
     private func force(
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {

@@ -7,7 +7,7 @@ import ShardCore
 
 struct HintedHandoffRule: Rule {
     enum Change: Sendable {
-        /// Its replica id is not assigned yet.
+        /// Adds a hint replica here. Its replica ID is not assigned yet.
         case add(Placement)
         case remove(Placement)
         /// Brings the group's shards in line with the hint replicas that were created.
@@ -18,7 +18,7 @@ struct HintedHandoffRule: Rule {
     /// A node that is down for this long is not expected back soon.
     private static let lossPatience = Nanoseconds.seconds(300)
 
-    /// At most one change for each group.
+    /// Proposes at most one change for each group.
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         guard cluster.now - cluster.activeSince >= cluster.settings.takeOverGrace else { return [] }
         // A swap may be storing new placements.
@@ -33,8 +33,8 @@ struct HintedHandoffRule: Rule {
         }
     }
 
-    /// Whether hint stores will make room for an owner once the group's copy to `node` is cancelled. `placer`: without
-    /// that copy.
+    /// Whether removing hint stores will free a node for an owner once the group's copy to `node`
+    /// is cancelled. `placer` must not count that copy.
     func makesRoom(
         in group: GroupStatus, withoutCopyTo node: NodeID, among placer: ReplicaPlacer,
         in cluster: any ClusterView
@@ -72,8 +72,8 @@ struct HintedHandoffRule: Rule {
         return Proposal(action: .hintReplicas(id, .updateShards))
     }
 
-    /// A hint replica of a sloppy table may hold the only copy of a write. It stays until it has
-    /// handed all writes over, or an operator drains its dead node.
+    /// Whether a hint replica should be removed now. That of a sloppy table may hold the only copy of a
+    /// write, so it stays until it has delivered all writes, or an operator drains its dead node.
     private func mayLeave(
         _ placement: Placement, _ group: GroupStatus, _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
@@ -113,8 +113,8 @@ struct HintedHandoffRule: Rule {
         return isUnwanted || node.health == .down
     }
 
-    /// Whether hint replicas leave no node for the next owner: one is needed now, or the node that
-    /// was kept free is not just briefly away.
+    /// Whether hint replicas occupy every node that the next owner could use, either because an
+    /// owner is needed now or because no other node is expected back.
     private func isBlockedByHintReplica(
         of group: GroupStatus, on taken: [NodeID], _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
@@ -199,7 +199,7 @@ private struct FreeNodeSearch {
         return best?.node == node
     }
 
-    /// The most by which the overlap of `owners` falls if `node` replaces one of them.
+    /// Returns the largest reduction of `Location.overlap` that replacing one of `owners` by `node` achieves.
     private func overlapRemoved(by node: NodeID, among owners: [NodeID]) -> Int {
         guard let new = cluster.nodes[node]?.location else { return 0 }
         let locations = owners.compactMap { cluster.nodes[$0]?.location }

@@ -26,9 +26,9 @@ public struct Lag: Hashable, Sendable {
     /// When `match` last advanced, and whether the latest report advanced it.
     var movedAt: Instant
     var isMoving = false
-    /// The fewest entries behind since `since`.
+    /// The smallest lag in entries since the time `since`.
     var lowest: UInt64
-    /// The bytes of the running snapshot, and the number begun since the follower was last close.
+    /// The bytes received of the running snapshot, and the number of snapshots begun since the lag was last tolerable.
     var snapshotBytes: UInt64?
     var snapshots = 0
     /// The bytes of a snapshot that is no longer reported, was not installed, and may resume.
@@ -40,17 +40,18 @@ public struct Lag: Hashable, Sendable {
     /// The leader's last log index at a later time, which the follower must reach next.
     fileprivate var goal: LogIndex
     fileprivate var goalAt: Instant
-    /// It was at most `closeMax` behind at the latest report.
+    /// Whether the follower was at most `closeMax` behind at the latest report.
     fileprivate var isClose: Bool
-    /// It was within `delayMax` and `lag.entries` when it last received entries.
+    /// Whether the follower was within `delayMax` and `lag.entries` when it last received entries.
     fileprivate var isTolerated: Bool
     fileprivate var trend = LagTrend()
-    /// It was losing ground while its group copied no shard, and has not gained since.
+    /// Whether the lag was growing while the group copied no shard, and has not shrunk since.
     fileprivate var losesWithoutImport = false
 
     /// A follower that receives entries may stay this far behind, at any write rate.
     fileprivate static let delayMax = Nanoseconds.seconds(10)
-    /// Entries this recent may be in flight. A group that comes to depend on the follower stalls for about as long.
+    /// A follower that is at most this far behind is up to date, because such entries may be in
+    /// flight. A group that comes to depend on it stalls for about as long.
     fileprivate static let closeMax = Nanoseconds.seconds(2)
     /// This many snapshots count as progress. Further ones show that snapshots do not help.
     fileprivate static let snapshotsMax = 2
@@ -64,7 +65,7 @@ public struct Lag: Hashable, Sendable {
 
 struct LagRule: Rule {
     private var lags = SortedRecords<ReplicaID, Lag>()
-    /// Groups in which most followers are behind.
+    /// The groups in which most followers are behind, which points to an overloaded leader.
     private(set) var burdened: [GroupID] = []
 
     var declared: [Lag] { lags.elements.filter { $0.declaredAt != nil } }
@@ -90,8 +91,8 @@ struct LagRule: Rule {
     }
 
     /// Records the progress of a leader's followers, and returns the nodes of those that no longer
-    /// lag. `isFirst`: this controller knows nothing of the age of its entries. `isCopying`: the
-    /// group is copying a shard.
+    /// lag. `isFirst` marks the leader's first report to this controller, when the age of its
+    /// entries is unknown. `isCopying` says whether the group is copying a shard.
     mutating func observe(
         _ report: ReplicaReport, of group: GroupStatus, isFirst: Bool, entriesMax: UInt64,
         now: Instant, isCopying: () -> Bool
@@ -280,13 +281,13 @@ extension Lag {
         }
     }
 
-    /// Progress is measured from here.
+    /// Restarts the timer and the lowest lag, from which progress is measured.
     fileprivate mutating func restart(now: Instant) {
         since = now
         lowest = entries
     }
 
-    /// Whether it is known to have everything that its leader had `delay` ago.
+    /// Whether the follower is known to have everything that its leader had `delay` ago.
     fileprivate func isWithin(_ delay: Nanoseconds, now: Instant) -> Bool {
         levelAt.map { now - $0 <= delay } ?? false
     }

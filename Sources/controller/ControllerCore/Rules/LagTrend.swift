@@ -2,10 +2,10 @@
 
 import KVBase
 
-/// Whether a follower's lag grows or shrinks. It is sampled just after the follower received
+/// Tracks whether a follower's lag grows or shrinks. It is sampled just after the follower received
 /// entries, since every lag grows in between.
 struct LagTrend: Hashable, Sendable {
-    /// Long enough for the difference to exceed the entries in flight.
+    /// The time between samples. It is long enough for a change to exceed the entries in flight.
     private static let interval = Nanoseconds.seconds(3)
 
     private(set) var isGrowing = false

@@ -5,7 +5,7 @@ import ShardCore
 
 struct LargeGroupRule: Rule {
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
-        // Below that level, moves go through the log.
+        // Below that format version, moves go through the log.
         guard cluster.formatVersion >= .bulkTransfers, cluster.mode(of: .largeShard) != .off,
             cluster.hasFreeSlot(.largeShard)
         else {
@@ -48,7 +48,8 @@ struct LargeGroupRule: Rule {
         return "group \(group) \(capacity.predicate)"
     }
 
-    /// Moves the largest shard, or half of it if it is most of the group and would only take the problem along.
+    /// Plans to move the group's largest shard. If that is most of the group, only half of it
+    /// moves, or the target would become too large in turn.
     private func planRelief(of large: GroupCapacity, in cluster: any ClusterView)
         throws(DatabaseError)
         -> ShardPlan

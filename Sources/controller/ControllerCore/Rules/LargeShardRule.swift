@@ -9,7 +9,7 @@ struct LargeShardRule: Rule {
     /// The shards that exceed `split.bytes`, sorted.
     private(set) var shards: [ShardID] = []
 
-    /// Called for each size that a leader reports.
+    /// Updates `shards` with a size that a leader has reported.
     mutating func observe(_ report: ShardReport, bytesMax: UInt64) {
         if report.bytes > bytesMax {
             shards.insert(inOrder: report.shard)
@@ -104,8 +104,8 @@ struct LargeShardRule: Rule {
         return plan
     }
 
-    /// The group with the fewest bytes, when it would have at most three quarters of what the source
-    /// has now.
+    /// Returns the smallest group, if with `half` added it would have at most three quarters of the
+    /// source's current bytes.
     private func roomierGroup(
         for table: Table, than source: GroupID, half: UInt64, in cluster: any ClusterView
     ) -> MoveTarget? {

@@ -9,7 +9,7 @@ struct LogTailRule: Rule {
     /// A shard that is written in key order.
     private struct Watch: Sendable {
         var epoch: Epoch
-        /// Its greatest key when the watch began. Writes beyond it are appends, not updates in key order.
+        /// The shard's greatest key when it was first observed. Writes beyond it are appends, not updates in key order.
         var end: Bytes
         var retryAt = Instant.origin
     }
@@ -20,7 +20,7 @@ struct LogTailRule: Rule {
     /// The smallest share of the bytes that a split must leave behind, out of `KeySpread.whole`.
     private static let stayingMin: UInt64 = 900
 
-    /// For look-up only.
+    /// The shards that are currently written in key order. Keys are only looked up.
     private var watches: [ShardID: Watch] = [:]
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
@@ -63,8 +63,9 @@ struct LogTailRule: Rule {
         return logs
     }
 
-    /// How much a log adds to a group before its tail moves on. That is half of the difference that `GroupBytesGoal`
-    /// tolerates, or less on small disks, but never so little that the pieces would be merged again.
+    /// Returns how far an appended shard grows before its tail moves to another group. That is half
+    /// of the difference that `GroupBytesGoal` tolerates, or less on small disks, but never so
+    /// little that the pieces would be merged again.
     private func pieceBytes(in group: GroupID, _ cluster: any ClusterView) -> UInt64 {
         let allowed = cluster.capacity(of: group)?.bytesAllowed ?? UInt64.max
         return max(cluster.runtime[.mergeBytes], min(cluster.runtime[.splitBytes], allowed) / 4)
@@ -101,7 +102,7 @@ struct LogTailRule: Rule {
         return plan
     }
 
-    /// The groups that have just received a tail. The load reports do not show it as a log yet.
+    /// Returns the groups that have just received the tail of a shard, whose appends the load reports do not show yet.
     private func recentTargets(in cluster: any ClusterView) -> [GroupID] {
         cluster.operations.elements.filter {
             $0.record.origin == RuleName.largeShard.rawValue
@@ -109,8 +110,8 @@ struct LogTailRule: Rule {
         }.compactMap(\.record.work?.target)
     }
 
-    /// The smallest group with room for a piece, counting a piece for each log that it already takes. Nil if the
-    /// source is as good a choice.
+    /// Returns the smallest group with space for `pieceBytes`, counting that much for each appended
+    /// shard that it already has. Returns nil if the source is as good a choice.
     private func target(
         for table: Table, from source: GroupID, among logs: [Log], in cluster: any ClusterView
     ) -> MoveTarget? {

@@ -4,15 +4,15 @@ import KVBase
 import ShardCore
 
 struct MassFailure: Sendable {
-    /// In what way the limit is exceeded; nil if it is not.
+    /// Describes how `repair.lost.max` is exceeded, or is nil if it is not.
     private(set) var reason: String?
     /// Whether the limit is exceeded when planned absences count too. The pause runs during their
     /// grace period, so that the two waits do not add up.
     private(set) var startsPause = false
-    /// Enough is lost for repair to replace one replica at a time.
+    /// Whether so much is lost that repair replaces only one replica at a time.
     private(set) var slowsRepair = false
 
-    /// `due` needs repair now, and `awaited` is in the grace period of a clean stop.
+    /// `due` are the replicas that need repair now, and `awaited` those in the grace period of a clean stop.
     init(due: [Repair.Damage], awaited: [Repair.Damage], in cluster: any ClusterView) {
         guard !due.isEmpty || !awaited.isEmpty else { return }
         // A dead node does not count if it is empty, or all its groups are given up.
@@ -22,7 +22,7 @@ struct MassFailure: Sendable {
         let lostMax = cluster.runtime[.repairLostMax]
         startsPause = RepairLimits(nodes, lostMax: lostMax).pace == .stopped
         guard !due.isEmpty else { return }
-        // A planned absence brakes nothing while all of the node's groups wait for it. For look-up only.
+        // A planned absence does not slow repair while all of the node's groups wait for it.
         let damaged = Set(due.map(\.old.node))
         let unplanned = nodes.lazy.filter { node in
             node.isLive || damaged.contains(node.record.id)
@@ -33,7 +33,8 @@ struct MassFailure: Sendable {
         if limits.pace == .stopped { (reason, startsPause) = (limits.reason, true) }
     }
 
-    /// A new controller times all failures anew. The factor leaves room for its nodes to reconnect and report.
+    /// Whether this controller is so new that it may not have detected a mass failure yet. It times
+    /// all failures anew, and its nodes need time to reconnect and report.
     static func mayBeUndetected(in cluster: any ClusterView) -> Bool {
         let silence = cluster.settings.nodeDownAfter + cluster.runtime.time(.repairAfter)
         return cluster.now - cluster.activeSince < max(silence, cluster.settings.degradedAfter) * 2

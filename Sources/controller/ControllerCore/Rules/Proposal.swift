@@ -6,7 +6,7 @@ import ShardCore
 
 struct Proposal: Sendable {
     enum Action: Sendable {
-        /// Splits, moves or merges.
+        /// Splits, moves or merges shards.
         case shards(ShardPlan)
         /// Replaces or adds a replica.
         case replica(Replacement)
@@ -24,7 +24,7 @@ struct Proposal: Sendable {
         case drill
         /// Stores state of the rule itself, for the next controller.
         case persist(MetadataTransaction)
-        /// The reason is logged with the change of leader, once that has happened.
+        /// Transfers the group's leadership. The reason is logged once the leader has changed.
         case transferLeader(GroupID, to: NodeID)
         /// Holds an election although the group has a leader.
         case nominate(GroupID)

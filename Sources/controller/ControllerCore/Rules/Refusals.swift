@@ -15,9 +15,9 @@ struct Refusals: Sendable {
     struct Refusal: Sendable {
         var rule: RuleName
         var subject: Subject
-        /// The message without its figures.
+        /// The message without its figures, by which repetitions are recognized.
         var words: String
-        /// Its number in the decision log.
+        /// The number of the decision that logged the refusal.
         var decision: UInt64
         /// Repetitions since then, counted at most once a minute.
         var repeats = 0
@@ -28,12 +28,12 @@ struct Refusals: Sendable {
 
     /// The most refusals that are remembered. Further ones are not logged.
     private static let countMax = 4_096
-    /// A rule retries after this.
+    /// How long a rule skips a subject after a refusal.
     private static let interval = Nanoseconds.seconds(60)
     /// A refusal is logged again after a pause this long, or if its entry is this old and has left the log.
     private static let memory = Nanoseconds.seconds(3_600)
 
-    /// Oldest first.
+    /// The remembered refusals, oldest first.
     private(set) var list: [Refusal] = []
 
     /// Whether a rule must skip the subject because it recently failed to act on it.
@@ -46,7 +46,8 @@ struct Refusals: Sendable {
     /// Lets the rules retry at once, because an obstacle has gone.
     mutating func forget(of rules: [RuleName]) { list.removeAll { rules.contains($0.rule) } }
 
-    /// Whether the refusal is to be logged, as number `decision`. `oldest` is the first decision still in the log.
+    /// Records a refusal, and returns whether to log it as number `decision`. `oldest` is the first
+    /// decision still in the log.
     mutating func take(
         _ rule: RuleName, _ subject: Subject, _ text: String, decision: UInt64, oldest: UInt64,
         now: Instant

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 struct Repair: Sendable {
-    /// In order of priority.
+    /// Why a group needs repair, in order of priority.
     enum Need: Int, Sendable {
         /// The replica's node or disk is gone, or it has been degraded or lagging for too long.
         case lost
@@ -16,17 +16,18 @@ struct Repair: Sendable {
     struct Damage: Sendable {
         var need: Need
         var group: GroupID
-        /// `.nowhere` for a replica that is to be added.
+        /// The replica to replace, or `.nowhere` if one is to be added.
         var old: Placement
         var reason: String
-        /// The group's other healthy replicas.
+        /// The number of the group's other healthy replicas.
         var good = 0
         /// When a search last found no node for the group; `.origin` for never.
         var triedAt = Instant.origin
         /// How much longer the group can wait for the replica's node; nil if it cannot.
         var graceLeft: Nanoseconds?
 
-        /// Groups for which no node was found come last, so that they do not starve the others.
+        /// Whether `left` is repaired before `right`. Groups for which no node was found come last,
+        /// so that they do not starve the others.
         static func isUrgent(_ left: Damage, _ right: Damage) -> Bool {
             (left.triedAt, left.need.rawValue, left.good, left.group, left.old.node)
                 < (right.triedAt, right.need.rawValue, right.good, right.group, right.old.node)
@@ -41,13 +42,13 @@ struct Repair: Sendable {
         var postponedAt: [GroupID: Instant] = [:]
         var finder = DamageFinder()
         var pause = RepairPause(storedAt: nil, now: .origin)
-        /// For nodes whose repair was postponed to avoid a zone majority, until they return.
+        /// Times how long the repair of each node has been postponed to avoid a zone majority.
         var zoneWaits = NodeTimers([], now: .origin, key: StoreKey.zoneWait)
     }
 
     /// Why repair does not act.
     struct Wait: Hashable, Sendable {
-        /// Includes the remedy.
+        /// The explanation for operators, including the remedy.
         var reason: String
         /// How to force the repair.
         var advice: String
@@ -55,14 +56,15 @@ struct Repair: Sendable {
 
     private(set) var plan = RepairPlan()
     private(set) var wait: Wait?
-    /// To be stored if the pause began or ended.
+    /// The metadata change to store if the pause after a mass failure began or ended.
     private(set) var pauseChange: MetadataChange?
     private(set) var delays = SortedRecords<NodeID, RepairDelay>()
-    /// In what way `repair.lost.max` is exceeded; nil if it is not.
+    /// Describes how `repair.lost.max` is exceeded, or is nil if it is not.
     private var massFailure: String?
-    /// The mass failure has outlasted `repair.pause.max`, so repair proceeds one replica at a time.
+    /// Whether the mass failure has outlasted `repair.pause.max`, so that repair proceeds one replica at a time.
     private(set) var isPauseOver = false
-    /// Some repair is running or due. One that is paused, or found no node, does not count: that may last for ever.
+    /// Whether some repair is running or due. One that is paused or found no node does not count,
+    /// because that may last for ever.
     private(set) var hasWork = false
 
     /// Why optional copies must wait, or nil. After the pause, they only yield to repairs.
@@ -107,8 +109,8 @@ struct Repair: Sendable {
         }
     }
 
-    /// The slots of `replacements.max` in use. The parts of one drain count once, or they could delay repairs for
-    /// hours.
+    /// Returns how many slots of `replacements.max` these operations use. The parts of one drain
+    /// count once, or they could delay repairs for hours.
     static func turnsTaken(by replacements: [OperationRecord]) -> Int {
         Set(replacements.map { $0.parent == .none ? $0.id : $0.parent }).count
     }

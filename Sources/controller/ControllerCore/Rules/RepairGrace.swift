@@ -60,8 +60,9 @@ public struct RepairDelay: Hashable, Sendable {
 }
 
 extension ClusterView {
-    /// An operator who has set only `repair.after` has already chosen when repair begins. Below format version 7,
-    /// nodes do not report the writes that a wait would make fail.
+    /// How long repair waits for a node that is expected back. It is zero if an operator has set
+    /// only `repair.after`, and so has chosen when repair begins. It is also zero below format
+    /// version 7, where nodes do not report the writes that a wait would make fail.
     var repairGrace: Nanoseconds {
         guard formatVersion >= .storedTimers else { return .zero }
         let isStartChosen =
@@ -95,8 +96,8 @@ extension ClusterView {
         }
     }
 
-    /// Groups whose writes fail while any replica is missing: their leaders report it, or a table's default makes it
-    /// certain. For look-up only.
+    /// Returns the groups whose writes fail while any replica is missing, as their leaders report
+    /// or a table's default consistency level implies. Its iteration order is never used.
     func groupsThatNeedEveryReplica() -> Set<GroupID> {
         let blocked = Set(nodes.elements.flatMap { $0.isLive ? $0.blockedGroups : [] })
         let strict = Set(tables.select { $0.acks == .all }.map(\.id))

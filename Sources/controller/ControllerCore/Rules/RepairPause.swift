@@ -3,15 +3,15 @@
 import KVBase
 
 struct RepairPause: Sendable {
-    /// Runs while `repair.lost.max` is exceeded without interruption.
+    /// The timer runs while `repair.lost.max` is exceeded without interruption.
     private var timer: StoredTimer?
 
     init(storedAt: UInt64?, now: Instant) {
         timer = storedAt.map { StoredTimer(StoreKey.repairPause, storedAt: $0, now: now) }
     }
 
-    /// Returns the change to store. A controller that `isNew` may not have detected a failure yet, so it keeps its
-    /// predecessor's pause.
+    /// Starts or ends the pause, and returns the change to store. A new controller (`isNew`) may
+    /// not have detected a failure yet, so it keeps its predecessor's pause.
     mutating func observe(isExceeded: Bool, isNew: Bool, at time: StoredTimer.Reading)
         -> MetadataChange?
     {
@@ -33,7 +33,7 @@ struct RepairPause: Sendable {
 
     mutating func end() -> MetadataChange? { timer.take()?.deletion }
 
-    /// Nil without a pause, and once it has lasted for `limit`.
+    /// Returns the remaining time of the pause, or nil if there is none or it has lasted for `limit`.
     func timeLeft(of limit: Nanoseconds, at time: StoredTimer.Reading) -> Nanoseconds? {
         guard let age = timer?.age(at: time), age < limit else { return nil }
         return limit - age

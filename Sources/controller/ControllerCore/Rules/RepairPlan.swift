@@ -13,7 +13,7 @@ struct RepairPlan: Sendable {
         case postpone(GroupID)
     }
 
-    /// The search for a postponed group is repeated after this, because a node may have joined its zone.
+    /// How long until the search for a postponed group is repeated, because a node may have joined its zone.
     private static let postponement = Nanoseconds.seconds(10)
 
     private(set) var acts: [Act] = []
@@ -21,7 +21,7 @@ struct RepairPlan: Sendable {
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
     /// The disks on which repairs start as soon as another copy has ended. A drain must not take them first.
     private(set) var awaitedDisks: [Placement] = []
-    /// The damages that wait because their repair would give one zone a majority.
+    /// The lost replicas whose repair waits because it would give one zone a majority.
     private(set) var postponed: [Repair.Damage] = []
 
     init() {}

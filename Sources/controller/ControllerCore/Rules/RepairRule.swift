@@ -7,10 +7,10 @@ struct RepairRule: Rule {
     /// How long a search that found no node is remembered.
     private static let memory = Nanoseconds.seconds(600)
 
-    /// Nil before the first pass, and while the rule is off.
+    /// The latest pass. It is nil before the first, and while the rule is off.
     private var last: Repair?
     private var history = Repair.History()
-    /// The nodes whose present absence has been logged with its grace period. For look-up only.
+    /// The nodes whose present absence has been logged with its grace period. Its iteration order is never used.
     private var announced: Set<NodeID> = []
 
     init() {}
@@ -21,7 +21,7 @@ struct RepairRule: Rule {
     }
 
     var hasWork: Bool { last?.hasWork ?? false }
-    /// Why an outage stops repairs, or nil. That is no time for optional copies either.
+    /// Why a mass failure pauses repair, or nil. Optional copies must then wait too.
     var pauseReason: String? { last?.pauseReason }
     var delays: [RepairDelay] { last.map { Array($0.delays.elements) } ?? [] }
     var wait: Repair.Wait? { last?.wait }
@@ -103,7 +103,7 @@ struct RepairRule: Rule {
             + postponed.map { history.zoneWaits.start($0.old.node, at: cluster.timerReading) }
     }
 
-    /// Logs each absence once. `noteOnce` would take the next reboot of a node for a repetition.
+    /// Logs each node's absence once. `noteOnce` would mistake the node's next reboot for a repetition.
     private mutating func announceDelays(in cluster: any ClusterView) -> [Proposal] {
         announced = announced.filter { cluster.nodes[$0]?.health == .down }
         let new = delays.filter { !announced.contains($0.node) }

@@ -5,11 +5,12 @@ import ShardCore
 
 /// A policy with private state. It reads the cluster and returns proposals; only the controller acts.
 protocol Rule: Sendable {
-    /// The least time between two evaluations. A second by default; `.zero` for every tick.
+    /// The least time between two evaluations. The default is a second, and `.zero` means every tick.
     func interval(_ settings: ControllerSettings) -> Nanoseconds
 
-    /// Also called while the rule's mode is `off`, so that it can keep its state current. The proposals are executed in
-    /// order, before the next rule is evaluated. Meanwhile `cluster.rules` has this rule's previous state.
+    /// Returns what the rule wants done now. It is also called while the rule's mode is `off`, so
+    /// that it can keep its state current. The proposals are executed in order, before the next
+    /// rule is evaluated. Meanwhile `cluster.rules` has this rule's previous state.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal]
 
     /// Why an operation that waits for `kvctl ops apply` is to be withdrawn. Every rule is asked about every such operation,

@@ -76,11 +76,12 @@ struct RuleSet: Sendable {
 
 /// Access to one rule of a `RuleSet`, whatever its type.
 struct RuleSlot: Sendable {
-    /// Stores the rule's new state in the set, and in the view, where later rules read it.
+    /// Evaluates the rule. Its new state is stored in the set, and in the view, where later rules read it.
     let evaluate: @Sendable (inout RuleSet, inout any ClusterView) -> [Proposal]
-    /// A cheap test that spares a frequent rule the cost of a view.
+    /// Whether the rule may have work. This cheap test spares a frequent rule the cost of a view.
     fileprivate let hasWork: @Sendable (Nodes) -> Bool
-    /// Does not mutate. It takes `inout` because a key path on an immutable set copies all rules.
+    /// Returns the rule without changing the set. It takes `inout` because a key path on an
+    /// immutable set copies all rules.
     fileprivate let read: @Sendable (inout RuleSet) -> any Rule
     fileprivate let observe: @Sendable (inout RuleSet, RuleEvent, Instant) -> Void
 

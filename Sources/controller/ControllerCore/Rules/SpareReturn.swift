@@ -5,7 +5,8 @@ import KVBase
 import ShardCore
 
 enum SpareReturn {
-    /// The repair that took the node's last replica to a spare, unless an operator has decided about the node.
+    /// Returns the repair that moved the node's last replica to a spare, unless an operator has
+    /// since drained or replaced the node.
     static func repair(of node: NodeID, in operations: Operations) -> OperationRecord? {
         var last: OperationRecord?
         for status in operations.elements where status.record.old.node == node {
@@ -18,7 +19,8 @@ enum SpareReturn {
         return last
     }
 
-    /// A node must be stable for as long as it must be to receive a replica, so that it is never refilled first.
+    /// Proposes to make one such node a spare. It must have been stable for as long as it must be
+    /// to receive a replica, so that it is never refilled first.
     static func proposal(in cluster: any ClusterView) -> Proposal? {
         guard cluster.formatVersion >= .spareReturn, cluster.mode(of: .repair) == .auto else {
             return nil

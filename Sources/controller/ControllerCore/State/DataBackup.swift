@@ -6,13 +6,13 @@ import ShardCore
 
 /// Which node uploads a group's changes to the data backup, and its latest report.
 public struct GroupBackup: Sendable {
-    /// The group's id in the backup. Each replica of a quorum group has its own, as a stream.
+    /// The ID of the log in the backup. Each replica of a quorum group has its own log, called a *stream*.
     public let group: GroupID
     /// The group whose log is uploaded.
     public let source: GroupID
-    /// For a stream, whether the only replica that has this log is not uploading.
+    /// Whether this is a stream whose replica is not uploading.
     public internal(set) var isAway = false
-    /// Whether enough other owners upload to make up for that.
+    /// Whether enough other owners upload to make up for `isAway`.
     public internal(set) var isSpared = false
     /// For a stream, its replica's latest report and when that arrived.
     var replica: (commit: LogIndex, isActive: Bool, at: Instant)?
@@ -20,9 +20,9 @@ public struct GroupBackup: Sendable {
     public internal(set) var node = NodeID.none
     /// The number of the upload assignment, or 0 before the first.
     var number: UInt64 = 0
-    /// When the node received the assignment.
+    /// When the node received the upload assignment.
     var since = Instant.origin
-    /// Nil until the node has reported on this assignment.
+    /// The uploading node's latest report, or nil until it has reported on this assignment.
     public internal(set) var report: UploadReport?
     /// When the report arrived, and since when the lag has been too high, if it is.
     var reportedAt = Instant.origin
@@ -34,19 +34,21 @@ public struct GroupBackup: Sendable {
     /// newly assigned node is unaware of this and reports nothing to copy, so the backup must then
     /// be checked.
     public internal(set) var isTorn = false
-    /// The last reported gap. Its keys may have left the group, which then has nothing to copy.
+    /// The log index of the last reported gap in the uploaded changes. Its keys may have left the
+    /// group, which then has nothing to copy.
     public internal(set) var gap = LogIndex.none
     /// A committed entry that had not been uploaded, and when that was observed.
     var awaited: (entry: Entry, since: Instant)?
 
-    /// The term matters because a quorum recovery reuses uploaded indexes. A stream needs none.
+    /// A position in the log. The term matters because a quorum recovery reuses uploaded indexes.
+    /// It is nil for a stream.
     typealias Entry = (term: Term?, index: LogIndex)
 
     func hasStored(_ entry: Entry) -> Bool {
         (storedTerm, stored) >= (entry.term ?? storedTerm, entry.index)
     }
 
-    /// Changes that are younger than this may be lost with all nodes.
+    /// Returns how far the backup is behind. Changes younger than this would be lost if all nodes were.
     public func lag(now: Instant) -> Nanoseconds {
         guard !isSpared else { return .zero }
         guard let report else { return now - since }
@@ -89,13 +91,13 @@ public struct BackupHole: Sendable {
 }
 
 public struct DataBackup: RecordOwner, Sendable {
-    /// The RPO at the shortest upload interval.
+    /// The recovery point objective (RPO) at the shortest upload interval.
     public static let lagMax = Nanoseconds.seconds(2)
-    /// Healthy nodes report more often than this.
+    /// The longest time between the upload reports of a healthy node.
     static let silenceMax = Nanoseconds.milliseconds(600)
     /// Normally the controller learns of an entry's upload within this time of its commit.
     static let waitMax = Nanoseconds.seconds(5)
-    /// An assignment that lags for this long is passed to a node that does better.
+    /// An upload that lags for this long is reassigned to a node that does better.
     static let latePatience = Nanoseconds.seconds(10)
     /// How long missing changes may still arrive, in nanoseconds. After an outage, groups catch up
     /// one by one.
@@ -112,13 +114,13 @@ public struct DataBackup: RecordOwner, Sendable {
     /// The number of assignments issued since this controller became active.
     private var issued: UInt64 = 0
 
-    /// Returns a number above those of all earlier controllers, whose terms are lower.
+    /// Returns the next assignment number. It is above those of all earlier controllers, whose terms are lower.
     mutating func takeNumber(in term: Term) -> UInt64 {
         issued += 1
         return term.rawValue << 32 | issued
     }
 
-    /// `source` defaults to `group`.
+    /// Starts to track a log, unless it is tracked already. `source` defaults to `group`.
     mutating func add(_ group: GroupID, of source: GroupID? = nil, now: Instant) {
         guard records[group] == nil else { return }
         var backup = GroupBackup(group: group, source: source ?? group)

@@ -3,9 +3,9 @@
 import KVBase
 import ShardCore
 
-/// The controller sends flushes because it also sends all claims: a flush names every table that may have claimed its
-/// key, and later claims reach the leader after it. Nothing is stored, and a command whose outcome is unknown is never
-/// repeated, since that could delete newer writes.
+/// Runs FLUSHDB requests. The controller sends flushes because it also sends all claims of table names: a
+/// flush names every table that may have claimed its key, and later claims reach the leader after it. Nothing
+/// is stored, and a command whose outcome is unknown is never repeated, since that could delete newer writes.
 struct DatabaseFlushes: Sendable {
     /// Whether a shard can be flushed now.
     enum Readiness {
@@ -31,7 +31,8 @@ struct DatabaseFlushes: Sendable {
         var failure: DatabaseError { mayHaveDeleted ? DatabaseFlushes.interrupted : obstacle }
     }
 
-    /// Below the routers' default request timeout, so that they learn when nothing was deleted.
+    /// How long a flush may take. It is below the routers' default request timeout, so that they
+    /// learn when nothing was deleted.
     private static let timeout = Nanoseconds.seconds(4)
     private static let countMax = 1_024
 
@@ -44,7 +45,8 @@ struct DatabaseFlushes: Sendable {
     private static let interrupted = DatabaseError(
         .unknownOutcome, "the flush was interrupted; some or all keys may have been deleted")
 
-    /// In order of arrival. Only the first of each table runs, which bounds the size of a step's commands.
+    /// The pending flushes, in order of arrival. Only the first of each table runs, which bounds
+    /// the size of a step's commands.
     private var flushes: [Flush] = []
     /// Set when `advance` should not wait for the next tick.
     private(set) var isDue = false
@@ -106,7 +108,7 @@ struct DatabaseFlushes: Sendable {
         }
     }
 
-    /// Call before each round of `advance`.
+    /// Fails the flushes whose deadline has passed. Call this before each round of `advance`.
     mutating func expire(now: Instant, _ outbox: inout Outbox) {
         while let first = flushes.first, first.deadline <= now { end(0, first.failure, &outbox) }
         isDue = false
@@ -135,7 +137,7 @@ struct DatabaseFlushes: Sendable {
 }
 
 extension DatabaseFlushes.Readiness {
-    /// `claims`: see `Tables.claimedNames`.
+    /// Checks a shard of a flush. `claims` are the keys that the flush must keep; see `Tables.claimedNames`.
     init(of planned: Shard, claims: [Bytes], in cluster: Controller) {
         guard let shard = cluster.shards[planned.id], shard.range == planned.range,
             cluster.tables.isActive(shard.table)

@@ -9,7 +9,7 @@ struct GroupFormations: Sendable {
     /// The nodes chosen for each operation, with the leader first.
     private var choices: [(operation: OperationID, nodes: [NodeID])] = []
 
-    /// Also forgets the operations that have ended.
+    /// Records the nodes for an operation, and forgets the operations that have ended.
     mutating func add(_ nodes: [NodeID], for id: OperationID, among operations: Operations) {
         choices.removeAll { operations[$0.operation]?.record.isFinished ?? true }
         choices.append((id, nodes))

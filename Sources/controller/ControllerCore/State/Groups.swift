@@ -33,10 +33,10 @@ public struct GroupStatus: Sendable {
     var leaderlessSince: Instant?
     /// Whether the leader's node is known to be lost, so that no transfer is waited for.
     var isLeaderLost = false
-    /// The previous leader. Nil once the group is served again and the change was recorded.
+    /// The previous leader. It is nil once the group is served again and the change was recorded.
     var former: FormerLeader?
     fileprivate(set) var attempt: Attempt?
-    /// The nominations since the last leader, excluding those whose nominee was behind.
+    /// The number of nominations since the last leader, excluding those whose nominee was behind.
     var attempts = 0
     /// The latest nomination that is stored or being stored.
     var nomination: Nomination?
@@ -83,7 +83,7 @@ public struct GroupStatus: Sendable {
         return false
     }
 
-    /// The highest term heard of or handed out.
+    /// The highest Raft term that was reported or nominated.
     var highestTerm: Term {
         var term = max(leader.term, nomination?.term ?? .none)
         for report in reports {

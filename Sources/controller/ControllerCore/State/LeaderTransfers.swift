@@ -12,11 +12,11 @@ struct LeaderTransfers: Sendable {
         let reason: String
         let command: UInt64
         let at: Instant
-        /// The leader gave up. The follower may still win.
+        /// Whether the leader has given up the transfer. The follower may still win.
         var hasFailed = false
     }
 
-    /// A transfer takes half a second at most; the rest is for late reports.
+    /// How long a request is remembered. A transfer takes half a second at most, and the rest is for late reports.
     private static let timeout = Nanoseconds.seconds(5)
 
     private var requests = SortedRecords<GroupID, Request>()
@@ -27,12 +27,12 @@ struct LeaderTransfers: Sendable {
 
     func isPending(_ group: GroupID) -> Bool { requests[group]?.hasFailed == false }
 
-    /// Whether the group has had neither an unplanned change of leader nor a failed transfer for so long.
+    /// Whether the group has had neither an unplanned change of leader nor a failed transfer within `time`.
     func isSettled(_ group: GroupID, for time: Nanoseconds, now: Instant) -> Bool {
         unplannedAt[group].map { now - $0 >= time } ?? true
     }
 
-    /// Returns the request that this one supersedes.
+    /// Records a request, and returns the one that it supersedes.
     mutating func begin(_ request: Request) -> Request? {
         defer { requests.set(request, for: request.group) }
         return requests[request.group]
@@ -50,7 +50,7 @@ struct LeaderTransfers: Sendable {
         unplannedAt.set(now, for: group)
     }
 
-    /// Removes and returns the requests that led to nothing.
+    /// Removes and returns the requests that timed out without a new leader.
     mutating func expire(now: Instant) -> [Request] {
         let expired = requests.elements.filter { now - $0.at >= Self.timeout }
         for request in expired {

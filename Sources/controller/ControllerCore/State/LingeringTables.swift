@@ -15,8 +15,8 @@ struct LingeringTables: Sendable {
         var until: Instant?
     }
 
-    /// Both lists are sorted by serial. A request gets the serial of the newest table before it, so
-    /// later drops cannot starve it.
+    /// The dropped tables and the waiting requests are both sorted by serial. A request gets the
+    /// serial of the newest table before it, so later drops cannot starve it.
     private var entries: [Entry] = []
     private var followers:
         [(waiter: TableProcedure.Waiter, request: TableRequest, serial: UInt64)] = []
@@ -28,7 +28,7 @@ struct LingeringTables: Sendable {
 
     func table(named name: String) -> TableID? { entries.last { $0.name == name }?.table }
 
-    /// A table that never served lingers only until its removal is stored.
+    /// Adds a dropped table. One that never served lingers only until its removal is stored.
     mutating func add(_ table: Table, hasServed: Bool) {
         lastSerial += 1
         entries.append(
@@ -37,14 +37,15 @@ struct LingeringTables: Sendable {
                 until: hasServed ? nil : .origin))
     }
 
-    /// Returns when the wait ends: `latest`, unless already set. Nil if the table does not linger.
+    /// Returns when the wait for the table's groups ends, and sets that to `latest` on the first
+    /// call. Returns nil if the table does not linger.
     mutating func settleEnd(of table: TableID, _ latest: Instant) -> Instant? {
         guard let index = entries.firstIndex(where: { $0.table == table }) else { return nil }
         entries[index].until = entries[index].until ?? latest
         return entries[index].until
     }
 
-    /// Precondition: a table lingers.
+    /// Makes a request wait for all tables that linger now. Precondition: there is one.
     mutating func follow(_ waiter: TableProcedure.Waiter, _ request: TableRequest) {
         followers.append((waiter, request, lastSerial))
     }

@@ -11,9 +11,10 @@ public struct Loads: Sendable {
         var shards: [ShardID]
     }
 
-    /// Older reports are ignored. Nodes send one about once a second.
+    /// Reports older than this are ignored. Nodes send one about once a second.
     private static let ageMax = Nanoseconds.seconds(5)
-    /// By this time a leader has reported on a shard that it received, unless the shard is idle.
+    /// How long an estimate is kept. By then a leader has reported on a shard that it received,
+    /// unless the shard is idle.
     private static let patience = Nanoseconds.seconds(3)
 
     public private(set) var groups = SortedRecords<GroupID, GroupLoad>()
@@ -41,7 +42,7 @@ public struct Loads: Sendable {
         Set(nodes.flatMap(shards(namedBy:)) + estimates.map(\.shard)).sorted()
     }
 
-    /// About how much of the requests to a shard goes below the cut, of `KeySpread.whole`; nil when not known.
+    /// Estimates the share of a shard's requests below the key, out of `KeySpread.whole`. Returns nil if it is unknown.
     func requestsBelow(_ cut: Bytes, in shard: ShardID) -> UInt64? {
         guard let load = shards[shard] else { return nil }
         return load.median == cut ? KeySpread.whole / 2 : load.spread.below(cut)
@@ -65,7 +66,7 @@ public struct Loads: Sendable {
         reports.set(Report(at: now, shards: named), for: node)
     }
 
-    /// Call after `take` for a quorum group, of whose load each node reports only its own part.
+    /// Adds one node's part of a quorum group's load to the totals. Call this after recording the node's report.
     mutating func share(
         _ group: GroupLoad, _ named: [ShardLoad], of node: NodeID, now: Instant
     ) {

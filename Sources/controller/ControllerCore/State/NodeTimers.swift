@@ -23,7 +23,7 @@ struct NodeTimers: Sendable {
         timers[node]?.age(at: time)
     }
 
-    /// A running timer is left alone.
+    /// Starts the node's timer, unless it is running.
     mutating func start(_ node: NodeID, at time: StoredTimer.Reading) -> MetadataChange? {
         guard timers[node] == nil else { return nil }
         timers[node] = StoredTimer(key(node), startingAt: time)

@@ -18,10 +18,10 @@ public struct NodeStatus: Sendable {
     public internal(set) var record: Node {
         didSet { location = Location(of: record) }
     }
-    /// Derived from the record, and stored because that parses an address.
+    /// The node's zone and host. It is derived from the record, and cached because that parses an address.
     fileprivate(set) var location: Location
     public internal(set) var health: Health = .suspect
-    /// Nil while it is not connected.
+    /// The node's connection, or nil while it is not connected.
     public fileprivate(set) var connection: ConnectionID?
     public internal(set) var incarnation: UInt64 = 0
     /// The format versions that it supports, or nil if this controller has not heard from it.
@@ -38,11 +38,11 @@ public struct NodeStatus: Sendable {
     /// Groups with a replica here, sorted, and how many of them it leads.
     public fileprivate(set) var groups: [GroupID] = []
     public fileprivate(set) var leaders = 0
-    /// Nominations under way for replicas here.
+    /// The number of pending leader nominations of replicas on this node.
     fileprivate(set) var pledges = 0
     /// Whether a heartbeat has arrived since it registered, so that its replicas are known.
     public internal(set) var hasReported = false
-    /// The joining owners and hint replicas created here, but missing from that heartbeat.
+    /// The joining owners and hint replicas that were created on the node, but are missing from its heartbeats.
     var lostExtras: (replicas: [ReplicaID], since: Instant) = ([], .origin)
     /// Whether it gets no replicas because an operator drains or replaces it.
     public internal(set) var isHeld = false
@@ -65,11 +65,11 @@ public struct NodeStatus: Sendable {
     public internal(set) var probation = Probation()
     /// When it last connected, fell silent, became degraded or recovered.
     var unsettledAt = Instant.origin
-    /// From its latest load report; nil below format version 6.
+    /// The CPU and stall measurements from the node's latest load report. It is nil below format version 6.
     public internal(set) var vitals: NodeVitals?
-    /// Its wall clock is too far ahead; see `Controller+Clocks`.
+    /// Whether the node's wall clock is too far ahead of the controller's.
     var isClockAhead = false
-    /// Groups that it leads whose records are dated ahead of the clocks.
+    /// The groups that the node leads whose records have timestamps in the future.
     public internal(set) var datedAhead: [DatedAhead] = []
     /// Its data backup report, or nil if it has no backup destination.
     public internal(set) var backup: BackupReport?
@@ -79,19 +79,19 @@ public struct NodeStatus: Sendable {
     public internal(set) var downSince: Instant?
     /// The followers that do not respond to its leaders, or nil if it does not report them.
     var silentFollowers: [ReplicaID]?
-    /// From its latest load report; see `LoadReport.blockedGroups`.
+    /// The groups whose writes fail for lack of a replica, from the node's latest `LoadReport.blockedGroups`.
     var blockedGroups: [GroupID] = []
     /// The connections that reported it unreachable since its last heartbeat.
     var reporters: [ConnectionID] = []
     /// Failures to reach it while it was connected here, with one entry per reporter.
     var unreached: [Unreached] = []
-    /// On which machine it was seen last; nil when this controller has not seen it.
+    /// The machine on which the node was last seen, or nil if this controller has not seen it.
     var machine: String?
 
     public var replicas: Int { groups.count }
 
-    /// Whether its process has ended, as far as others can tell: it is not connected, and two
-    /// connections were refused or reset.
+    /// Whether the node's process has evidently ended: it is not connected, and two peers had their
+    /// connections refused or reset.
     var isGone: Bool { connection == nil && reporters.count >= 2 }
 
     public var isLive: Bool { connection != nil && health == .up }
@@ -122,7 +122,7 @@ public struct NodeStatus: Sendable {
     /// silent follower would only block the group.
     func hears(_ follower: ReplicaID) -> Bool { silentFollowers?.contains(follower) != true }
 
-    /// Groups it leads or is about to lead.
+    /// The number of groups that the node leads or is nominated to lead.
     var expectedLeaders: Int { leaders + pledges }
 
     /// Why the node gets no replica of any group, or nil. `now` affects only the message.
@@ -131,8 +131,8 @@ public struct NodeStatus: Sendable {
             ?? (probation.isActive ? "is on probation" : nil)
     }
 
-    /// An objection that holds even if no other node can take the replica. A slow or unreliable replica is better than
-    /// a missing one.
+    /// Returns why the node gets no replica even if no other node can take it, or nil. Slowness is
+    /// no such reason, because a slow replica is better than a missing one.
     func firmObjection(now: Instant) -> String? {
         guard isLive else {
             let seconds = (now - lastHeard).count / 1_000_000_000
@@ -147,7 +147,7 @@ public struct NodeStatus: Sendable {
         return weight == 0 ? "has the weight 0" : nil
     }
 
-    /// Whether it takes its share of replicas.
+    /// Whether the node receives its share of replicas.
     public var isEligible: Bool { !record.isSpare && objection(now: lastHeard) == nil }
 }
 
@@ -158,7 +158,7 @@ struct Admission: Sendable {
     var version: String
     var formatVersions: FormatVersionRange
     var record: Node
-    /// The earlier holder of the name, under its new name.
+    /// The node that had this name before, with the name that it gets instead.
     var renamed: Node?
     var isNew: Bool
     /// The node's machine, or nil if the runtime did not supply it.
@@ -175,7 +175,7 @@ struct Pulse: Sendable {
     var isUnfitLeader: Bool
     var failedAt: Instant?
     var isSlow: Bool
-    /// Nil unless it has reported on its current connection.
+    /// The longest recent delay in the node's heartbeats, or nil unless it has reported on its current connection.
     var peakDelay: Nanoseconds?
 
     fileprivate init(_ status: NodeStatus) {
@@ -195,16 +195,16 @@ public struct Nodes: RecordOwner, Sendable {
     private static let refusalsMax = 1_000
 
     public private(set) var records = SortedRecords<NodeID, NodeStatus>()
-    /// Kept apart from the node records, because iterating over those copies each one.
+    /// A summary of each node for use on every tick, because iterating over the full records copies each one.
     private(set) var pulses = SortedRecords<NodeID, Pulse>()
     /// The nodes that hold a replica, sorted.
     private(set) var replicaHolders: [NodeID] = []
-    /// For look-up only.
+    /// The node on each connection. Its iteration order is never used.
     private var connections: [ConnectionID: NodeID] = [:]
     private(set) var admissions: [Admission] = []
     /// The latest refusal of each refused node, by name.
     private var refusals: [String: (text: String, reason: String, at: Instant)] = [:]
-    /// A refused node retries every second or two, so older refusals are forgotten.
+    /// How long a refusal is reported. A refused node retries every second or two.
     private static let refusalMemory = Nanoseconds.seconds(10)
     /// When this controller first admitted a node.
     private(set) var firstAdmittedAt: Instant?
@@ -285,8 +285,8 @@ public struct Nodes: RecordOwner, Sendable {
         return id
     }
 
-    /// Whether this refusal differs from the node's previous one, since refused nodes keep
-    /// retrying. `text` is for the decision log, and `reason` is what the node is told.
+    /// Records a refusal, and returns whether it differs from the node's previous one, since refused nodes
+    /// keep retrying. `text` is for the decision log, and `reason` is sent to the node.
     mutating func isNews(_ text: String, _ reason: String, for name: String, now: Instant) -> Bool {
         let isNews = refusals[name]?.text != text
         if isNews, refusals.count >= Self.refusalsMax { refusals.removeAll() }
@@ -294,7 +294,7 @@ public struct Nodes: RecordOwner, Sendable {
         return isNews
     }
 
-    /// Nodes that want to join and may not, in order of their names.
+    /// Returns the nodes that were recently refused admission, in order of name.
     public func refused(now: Instant) -> [(name: String, reason: String)] {
         refusals.filter { now - $0.value.at <= Self.refusalMemory }.sorted { $0.key < $1.key }
             .map { ($0.key, $0.value.reason) }

@@ -13,7 +13,7 @@ public struct OperationStatus: Sendable {
     fileprivate var storingNew: Placement?
     /// The id of the latest command, or 0.
     var command: UInt64 = 0
-    /// A command of this step may have been sent, by this controller or one before it.
+    /// Whether a command of this step may have been sent, by this controller or an earlier one.
     var mayHaveSent = true
     var sendAgainAt: Instant = .origin
     /// Whether the step's command has succeeded.
@@ -26,7 +26,8 @@ public struct OperationStatus: Sendable {
     public internal(set) var reachedAt: Instant
     /// The progress of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
-    /// Kept beyond the step, because the durations of later steps are estimated from it.
+    /// The size and speed of the latest copy. It is kept beyond the step, because the durations of
+    /// later steps are estimated from it.
     fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
     /// The requests that are answered once the record is stored.
     var requests: [RequestID] = []
@@ -66,7 +67,7 @@ public struct OperationStatus: Sendable {
     }
 }
 
-/// The open operations and the last finished ones. It answers which operation works on what.
+/// The open operations and the most recent finished ones, with look-ups by group, shard, table and node.
 struct Operations: RecordOwner, Sendable {
     /// The number of finished operations that are kept for operators.
     private static let finishedMax = 200
@@ -124,7 +125,7 @@ struct Operations: RecordOwner, Sendable {
         latest { $0.swap?.includes(table) == true }
     }
 
-    /// Tables whose new epochs routers must not learn yet.
+    /// The tables that are being swapped, whose new epochs routers must not learn yet.
     var fencedTables: [TableID] {
         open.filter { $0.record.step == .switching }.flatMap { $0.record.swap?.ids ?? [] }
     }
@@ -141,7 +142,7 @@ struct Operations: RecordOwner, Sendable {
         return nil
     }
 
-    /// Whether shards of the group are being worked on, or its members.
+    /// Whether an operation is changing the group's members or any of its shards.
     func isBusy(_ group: GroupID) -> Bool {
         working(on: group) != nil
             || onShards.contains {
@@ -196,7 +197,7 @@ struct Operations: RecordOwner, Sendable {
         wake(id)
     }
 
-    /// Queues a request to pause or resume, in the same way.
+    /// Queues a request to pause or resume. The runner takes it up once no record of the operation is being stored.
     mutating func requestPause(_ isPaused: Bool, of id: OperationID, by request: RequestID)
         throws(DatabaseError)
     {
@@ -345,7 +346,7 @@ struct Operations: RecordOwner, Sendable {
         return ended
     }
 
-    /// The finished repair no longer makes the node that it emptied a spare; see `SpareReturn`.
+    /// Keeps a finished repair from making the node that it emptied a spare; see `SpareReturn`.
     mutating func forgetSpare(of id: OperationID) { update(id) { $0.record.wasSpare = false } }
 
     mutating func setNote(_ text: String, of id: OperationID) { update(id) { $0.note = text } }

@@ -8,7 +8,7 @@ public struct OwnerStatus: Sendable {
     /// One replica that the placement names.
     public struct Member: Sendable {
         public let replica: ReplicaID
-        /// Whether it has stored the placement, or has deleted the shard of a dropped table.
+        /// Whether the replica has stored the placement, or has deleted the shard of a dropped table.
         public fileprivate(set) var isSettled = false
         /// Whether the command was refused because the replica or its disk has failed.
         var isRefused = false
@@ -24,7 +24,7 @@ public struct OwnerStatus: Sendable {
     let record: OwnerRecord
     public let group: GroupID
     public fileprivate(set) var members: [Member]
-    /// The table is dropped: the replicas are to delete the shard.
+    /// Whether the table is dropped, so that the replicas must delete the shard.
     fileprivate(set) var isDropped = false
     /// Whether the placement has been published to routers.
     fileprivate(set) var isShown = false
@@ -71,13 +71,13 @@ public struct Owners: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, OwnerStatus>()
     /// The shards in which some replica has not confirmed its placement.
     private(set) var restless = SortedRecords<ShardID, ShardID>()
-    /// The shards whose unconfirmed replicas are all on unavailable nodes.
+    /// The shards whose unconfirmed replicas are all on unavailable nodes, so that nothing can be sent.
     private var asleep: [ShardID] = []
-    /// The shards of each group, in order. For look-up only.
+    /// The shards of each group, in order. Keys are only looked up.
     private var shards: [GroupID: [ShardID]] = [:]
 
     /// Applies a stored placement, which each of its replicas must store too. `isShown` means that
-    /// routers get it with the whole map.
+    /// routers already get it with the whole map.
     mutating func keep(_ record: OwnerRecord, in group: GroupID, isShown: Bool = false) {
         var status = OwnerStatus(record, in: group)
         status.isShown = isShown

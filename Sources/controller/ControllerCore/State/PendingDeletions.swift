@@ -7,7 +7,7 @@ public struct PendingDeletions: Sendable {
     public private(set) var retired = SortedRecords<ReplicaID, RetiredReplica>()
     /// The last reported log end of each retired replica.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
-    /// The key is the operation that moved the shard.
+    /// The former copies of moved shards, by the operation that moved each.
     public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
     /// When each of the two sweeps is next due.
     var retiredLookAt: Instant = .origin

@@ -9,7 +9,7 @@ struct PriceEstimate: Sendable {
     /// The time constant with which older reports fade.
     private static let memory = Nanoseconds.seconds(20)
 
-    /// In nanoseconds.
+    /// The decaying sum of the CPU time of untimed requests, in nanoseconds.
     private var cpuTime: UInt64 = 0
     private var weight: UInt64 = 0
     private var updatedAt = Instant.origin

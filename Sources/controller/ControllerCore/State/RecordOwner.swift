@@ -19,7 +19,8 @@ extension RecordOwner {
     @inlinable public var elements: SortedRecords<ID, Record>.Elements { records.elements }
     @inlinable public subscript(id: ID) -> Record? { records[id] }
 
-    /// Like `elements.filter`, for a test that reads a few fields of large records: the iterator would copy each record.
+    /// Like `elements.filter`, but does not copy the records that fail the test. Use it for a test
+    /// that reads a few fields of large records.
     @inline(__always)
     func select(where matches: (Record) -> Bool) -> [Record] {
         let all = elements
@@ -34,7 +35,7 @@ extension RecordOwner {
 }
 
 extension Array where Element: Comparable {
-    /// Puts an element into a sorted list that has each of them once.
+    /// Inserts an element into a sorted array, unless it is already there.
     mutating func insert(inOrder element: Element) {
         if let last, last < element { return append(element) }
         let position = firstIndex { $0 >= element } ?? count

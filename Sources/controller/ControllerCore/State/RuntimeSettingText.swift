@@ -40,7 +40,7 @@ public struct RuntimeSettingText {
         return new.isDefault ? "\(now), unset (was set)" : "\(now), set (was unset)"
     }
 
-    /// Nil unless the value is a size without a unit.
+    /// Returns a warning if the value is a size without a unit, and otherwise nil.
     public func warning(_ text: String) -> String? {
         guard let setting, case .bytes = setting.form else { return nil }
         return SizeText.warning(for: text).map { "\(setting.name): \($0)" }

@@ -50,17 +50,17 @@ public enum RuleMode: String, CaseIterable, Sendable {
 /// One setting as operators see it.
 public struct SettingStatus: Hashable, Sendable {
     public var name: String
-    /// As an operator would write it.
+    /// The current value, as an operator would write it.
     public var value: String
     public var defaultValue: String
     public var isDefault: Bool
-    /// What it is for, in one sentence.
+    /// What the setting is for, in one sentence.
     public var meaning: String
-    /// The form of its values.
+    /// Describes the values that are allowed.
     public var allowed: String
 }
 
-/// In the order in which operators see them.
+/// A setting that operators can change while the cluster runs. The cases are in the order in which they are listed.
 public enum RuntimeSetting: Int, CaseIterable, Sendable {
     case repair, splitHot, splitLarge, mergeCold, rebalance, repairAfter, repairGrace,
         repairLostMax, repairPauseMax,
@@ -78,12 +78,12 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
 
     enum Form: Sendable {
         case mode
-        /// 1 for on.
+        /// A switch, whose value is 1 for on and 0 for off.
         case toggle
         case count(ClosedRange<UInt64>)
         case bytes(ClosedRange<UInt64>)
         case duration(ClosedRange<Nanoseconds>)
-        /// 0 for `auto`, 1 for a name, which `RuntimeSettings.text` returns.
+        /// A name. Its value is 0 for `auto` and 1 for a name, which `RuntimeSettings.text` returns.
         case name
     }
 
@@ -370,7 +370,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
 
     // MARK: Text
 
-    /// Throws `.refused` with the allowed form.
+    /// Parses a value. Throws `.refused`, describing the allowed values, if it is invalid.
     func parse(_ text: String) throws(DatabaseError) -> UInt64 {
         let value: UInt64?
         switch form {
@@ -408,8 +408,9 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
     }
 
-    /// How the setting reads while it is unset, if no value that can be set has the same effect. Its default value is
-    /// then what the API lists, because released programs expect one. Rules also use that of `split.rate` as a scale.
+    /// The text shown while the setting is unset, if no value that can be set has the same effect.
+    /// The API then still lists the default value, because released programs expect one. Rules also
+    /// use the default of `split.rate` as a scale.
     var unsetText: String? {
         switch self {
         case .splitRate, .copyRate: "off"
@@ -468,7 +469,7 @@ struct RuntimeSettings: Sendable {
     private let defaults: [UInt64]
     /// The values in the order of `RuntimeSetting.allCases`. Nil stands for the default.
     private var values: [UInt64?]
-    /// For settings of the form `.name` that are set.
+    /// The text of each setting of the form `.name` that is set.
     private var names: [RuntimeSetting: String] = [:]
 
     init(_ settings: ControllerSettings) {
@@ -476,7 +477,7 @@ struct RuntimeSettings: Sendable {
         values = Array(repeating: nil, count: defaults.count)
     }
 
-    /// Throws `.refused` if there is no setting of this name.
+    /// Returns the setting of this name. Throws `.refused` if there is none.
     static func setting(named name: String) throws(DatabaseError) -> RuntimeSetting {
         guard let setting = RuntimeSetting.named(name) else {
             throw DatabaseError(
@@ -489,7 +490,7 @@ struct RuntimeSettings: Sendable {
         values[setting.rawValue] ?? defaults[setting.rawValue]
     }
 
-    /// Nil unless an operator has set it, even if to the default value.
+    /// Returns the value if an operator has set it, even to the default, and otherwise nil.
     func explicit(_ setting: RuntimeSetting) -> UInt64? { values[setting.rawValue] }
 
     /// The value as an operator would write it.
@@ -506,8 +507,8 @@ struct RuntimeSettings: Sendable {
     func mode(_ rule: RuleName) -> RuleMode { RuntimeSetting.mode(self[rule.setting]) }
     func time(_ setting: RuntimeSetting) -> Nanoseconds { Nanoseconds(self[setting]) }
 
-    /// Nil resets the setting. Throws `.refused`, changing nothing, if the value is malformed or
-    /// conflicts with other settings.
+    /// Changes a setting, or resets it for nil. Throws `.refused`, changing nothing, if the value
+    /// is malformed or conflicts with other settings.
     mutating func set(_ setting: RuntimeSetting, to text: String?) throws(DatabaseError) {
         var next = self
         next.values[setting.rawValue] = try text.map { (text) throws(DatabaseError) in

@@ -39,10 +39,10 @@ public struct Shards: RecordOwner, Sendable {
 
     // MARK: Groups
 
-    /// Shards of a group, those of tables that are being created or dropped included.
+    /// Returns the number of the group's shards, including those of tables that are being created or dropped.
     public func count(in group: GroupID) -> Int { counts[group] ?? 0 }
 
-    /// Increases whenever a shard of the group is stored, added or removed.
+    /// Returns a counter that increases whenever a shard of the group is stored, added or removed.
     func changes(in group: GroupID) -> UInt64 { changes[group] ?? 0 }
 
     /// The total known size of the shards that a group owns.
@@ -118,7 +118,7 @@ public struct Shards: RecordOwner, Sendable {
         return report
     }
 
-    /// About how much of the shard's bytes lies below the cut, of `KeySpread.whole`; nil when not known.
+    /// Estimates the share of a shard's bytes below the key, out of `KeySpread.whole`. Returns nil if it is unknown.
     func bytesBelow(_ cut: Bytes, in id: ShardID) -> UInt64? {
         guard let report = reports[id] else { return nil }
         return report.middle == cut ? KeySpread.whole / 2 : report.spread.below(cut)
@@ -132,8 +132,8 @@ public struct Shards: RecordOwner, Sendable {
         return true
     }
 
-    /// Call before applying stored shards. A split divides the size, equally if the key
-    /// distribution is unknown, a merge adds the sizes, and a move changes none.
+    /// Estimates the sizes of changed shards before they are applied. A split divides the size,
+    /// equally if the key distribution is unknown, a merge adds the sizes, and a move changes none.
     private mutating func estimateSizes(of changed: [Shard], removed: [Shard]) {
         if changed.count == 2, removed.isEmpty, records[changed[1].id] == nil,
             let whole = reports[changed[0].id], whole.epoch < changed[0].epoch

@@ -13,10 +13,12 @@ struct NameClaim {
     var request: OperationAction { .request(command, to: leader, about: .name(table)) }
 }
 
-/// A claim replaces that of a higher table ID only if it names it. A repeated claim cannot overtake that of a later
+/// Tracks which table's claim in `_keys` each new claim must replace, because a claim overwrites
+/// that of a higher table ID only if it names it. A repeated claim cannot overtake that of a later
 /// swap: nodes execute commands in order, and reject them unless they lead the group.
 struct StaleClaims: Sendable {
-    /// By the table that has the name in the metadata. For look-up only.
+    /// Maps the table that has a name in the metadata to the table that still claims it in `_keys`.
+    /// Its iteration order is never used.
     private var holders: [TableID: TableID] = [:]
 
     /// The table whose claim `table` has to replace, or `.none`.
@@ -24,7 +26,7 @@ struct StaleClaims: Sendable {
 
     mutating func expect(_ holder: TableID?, underNameOf table: TableID) { holders[table] = holder }
 
-    /// Takes the outcome of a claim. True if it met another table's claim, which the next attempt replaces.
+    /// Records the outcome of a claim. Returns true if it met another table's claim, which the next attempt replaces.
     mutating func shouldRepeat(_ table: TableID, after error: DatabaseError?) -> Bool {
         holders[table] = error?.table
         return holders[table] != nil

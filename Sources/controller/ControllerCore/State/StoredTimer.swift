@@ -8,15 +8,16 @@ struct StoredTimer: Sendable {
     /// The present time, by both clocks.
     struct Reading: Sendable {
         var now: Instant
-        /// Nil if it is unknown, or the format version has no timers. A timer then lasts for one controller.
+        /// The wall clock in milliseconds since 1970. It is nil if that is unknown or the format
+        /// version stores no timers, and a timer then ends with its controller.
         var wallClock: UInt64?
     }
 
     private let key: Bytes
-    /// When this controller started or read it.
+    /// When this controller started the timer or read it from the metadata.
     private let knownSince: Instant
     private let storedAt: UInt64?
-    /// An earlier controller started it.
+    /// Whether an earlier controller started the timer.
     let isInherited: Bool
 
     init(_ key: Bytes, startingAt time: Reading) {
@@ -40,7 +41,8 @@ struct StoredTimer: Sendable {
 
     var deletion: MetadataChange? { storedAt == nil ? nil : .delete(key: key) }
 
-    /// A wall clock that is behind the earlier controller's cannot halt the age, so a wait always ends.
+    /// Returns how long the timer has run. A wall clock that is behind the earlier controller's
+    /// cannot halt the age, so a wait always ends.
     func age(at time: Reading) -> Nanoseconds {
         let known = time.now - knownSince
         guard isInherited, let storedAt, let wallClock = time.wallClock else { return known }

@@ -29,7 +29,7 @@ struct TableProcedure: Sendable {
     /// A shard whose group has yet to confirm.
     struct Pending: Sendable {
         var shard: Shard
-        /// The command under way; 0 for none.
+        /// The ID of the command in flight, or 0.
         var command: UInt64 = 0
         var sentTo: NodeID = .none
         var sendAgainAt: Instant = .origin
@@ -49,13 +49,14 @@ struct TableProcedure: Sendable {
     /// Whether the table absorbs the inline hash of its name, and so starts in that hash's group.
     var takesHash = false
     var phase: Phase
-    /// In order of shard id.
+    /// The shards that are not confirmed yet, in order of ID.
     var pending: [Pending]
-    /// The table's own name or, for the keyspace table, the names of all other tables.
+    /// The names to claim or release: the table's own or, for the keyspace table, those of all other tables.
     var names: [PendingName] = []
-    /// All shards of the table, for a creation (a removal keeps them in the committed records).
+    /// All shards of a table that is being created. For a drop, they are in `Shards`.
     var shards: [Shard]
-    /// The operation that restored the table. An operator must resolve any conflict over its name.
+    /// The operation that restored the table, or `.none`. An operator must resolve any conflict
+    /// over a restored table's name.
     var operation = OperationID.none
     /// Groups formed for this table, stored with it.
     var newGroups: [GroupRecord] = []
@@ -75,7 +76,7 @@ public struct Tables: RecordOwner, Sendable {
     private(set) var procedures = SortedRecords<TableID, TableProcedure>()
     /// The procedures to advance in this step, sorted.
     private var woken: [TableID] = []
-    /// Requests that wait until enough nodes are there, while the cluster starts.
+    /// The requests that wait until enough nodes have joined a new cluster.
     private(set) var parked: [(waiter: TableProcedure.Waiter, request: TableRequest)] = []
     var lingering = LingeringTables()
     var claims = StaleClaims()
@@ -119,7 +120,7 @@ public struct Tables: RecordOwner, Sendable {
 
     func id(named name: String) -> TableID? { names[name] }
 
-    /// Whether a table has the number, whatever its state.
+    /// Whether a table has this ID, whatever its state.
     func has(_ id: TableID) -> Bool {
         records[id] != nil || procedures[id] != nil || names.values.contains(id)
     }
@@ -149,7 +150,7 @@ public struct Tables: RecordOwner, Sendable {
         colocated.reserve(table, in: group)
     }
 
-    /// Whether the name is that of a table which is being restored.
+    /// Whether the table is being restored, and so is hidden from the map.
     func isHidden(_ id: TableID) -> Bool {
         procedures[id] == nil && records[id]?.state != .active
     }

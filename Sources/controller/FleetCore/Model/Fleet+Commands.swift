@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension Fleet {
-    /// False if the node has heard from a newer controller, and so ignores the batch.
+    /// Returns whether the node accepts a batch of commands. It does not if it has heard from a newer controller.
     public mutating func accept(_ batch: NodeCommands, on node: Int) -> Bool {
         guard batch.controllerTerm >= nodes[node].seenControllerTerm else { return false }
         nodes[node].seenControllerTerm = batch.controllerTerm
@@ -95,7 +95,7 @@ extension Fleet {
         nodes[node].remove(replica)
     }
 
-    /// A membership change commits at once or not at all.
+    /// Replaces the group's voters. In the model, a membership change commits at once or not at all.
     private mutating func replaceVoters(
         of id: GroupID, with voters: [Placement], on node: Int
     ) throws(DatabaseError) {

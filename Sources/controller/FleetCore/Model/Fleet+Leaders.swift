@@ -27,7 +27,7 @@ extension Fleet {
         return sides.first { side in sides.count { $0 == side } > voters.count / 2 }
     }
 
-    /// A leader that does not reach a majority steps down.
+    /// Makes the group's leader step down if it does not reach a majority.
     mutating func checkQuorum(_ id: GroupID) {
         guard let group = groups[id], let leader = group.leaderNode,
             majoritySide(id, of: group.voters) != nodes[leader].side
@@ -46,7 +46,7 @@ extension Fleet {
         return group.leader
     }
 
-    /// Throws `.notLeader` unless `node` leads the group.
+    /// Returns the group. Throws `.notLeader` unless `node` leads it.
     func ledGroup(_ id: GroupID, on node: Int) throws(DatabaseError) -> SimulatedGroup {
         guard let group = groups[id], group.leaderNode == node else {
             throw DatabaseError(.notLeader, "the node does not lead group \(id)")
@@ -54,7 +54,7 @@ extension Fleet {
         return group
     }
 
-    /// Throws `.notLeader` unless `node` leads the group and can commit.
+    /// Returns the group. Throws `.notLeader` unless `node` leads it and can commit.
     func writableGroup(_ id: GroupID, on node: Int) throws(DatabaseError) -> SimulatedGroup {
         guard hasMajority(id) else { throw DatabaseError(.notLeader, "group \(id) has no quorum") }
         return try ledGroup(id, on: node)
@@ -142,7 +142,7 @@ extension Fleet {
         if hasWon, group.leader != replica { transferCount += 1 }
     }
 
-    /// A leader that is no longer a voter hands over to the first voter that can win.
+    /// Transfers the leadership of a replica that is no longer a voter, or steps down if no voter can win.
     mutating func handOver(_ id: GroupID) {
         if groups[id] != nil, transferToAnyFollower(id) == nil { stepDown(id) }
     }

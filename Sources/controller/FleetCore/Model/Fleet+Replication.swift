@@ -14,7 +14,7 @@ public struct CopyAdvance: Sendable {
 
     public let group: GroupID
     public let subject: Subject
-    /// Counted once for each replica that receives them.
+    /// The bytes transferred, counted once for each replica that receives them.
     public let bytes: UInt64
 }
 
@@ -77,7 +77,8 @@ extension Fleet {
         return ends.filter { $0 > now }.min()
     }
 
-    /// Call before `time` passes. Each copy loses the part of that time in which its receiver cannot take data.
+    /// Delays each copy by the part of `time` in which its receiver cannot take data, and returns
+    /// their progress. Call this before `time` passes.
     public mutating func advanceCopies(by time: Nanoseconds) -> [CopyAdvance] {
         var advances: [CopyAdvance] = []
         func advance(_ copy: inout SimulatedCopy, atPercent percent: UInt64) -> UInt64 {

@@ -23,7 +23,7 @@ extension Fleet {
         return heartbeat
     }
 
-    /// The nodes that lead its groups, and the members of the groups that it leads.
+    /// Returns the nodes that lead this node's groups, and the members of the groups that it leads.
     private func partners(of node: Int) -> [Int] {
         nodes[node].replicas.compactMap { groups[$0.group] }.flatMap { group -> [Int] in
             guard let leader = group.leaderNode else { return [] }
@@ -103,7 +103,7 @@ extension Fleet {
         return perDisk
     }
 
-    /// For a learner, the bytes that it has received so far.
+    /// Returns the size of a replica. For a learner, that is what it has received so far.
     mutating func bytes(of replica: SimulatedReplica) -> UInt64 {
         if let learner = groups[replica.group]?.learner(replica.id) {
             return learner.copy.bytes(now)

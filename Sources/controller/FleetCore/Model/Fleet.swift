@@ -24,24 +24,24 @@ public struct FleetTimings: Hashable, Sendable {
 }
 
 public struct Fleet {
-    /// If nil, background work makes no progress by itself: the driver advances copies and
-    /// delivers digests, and a replica that missed entries stays behind until it votes.
+    /// The durations of elections and copies. If nil, background work makes no progress by itself: the driver
+    /// advances copies and delivers digests, and a replica that missed entries stays behind until it votes.
     let timings: FleetTimings?
     var now = Instant(nanoseconds: 1_000_000_000)
     /// Simulated requests and records. If nil, nodes report none.
     public var traffic: (any FleetTraffic)?
 
     public internal(set) var nodes: [SimulatedNode] = []
-    /// Excludes the groups of quorum tables, which have no log.
+    /// The Raft groups. Those of quorum tables have no log, and are left out.
     public internal(set) var groups = SortedRecords<GroupID, SimulatedGroup>()
-    /// For look-up only.
+    /// Maps each node ID to its index in `nodes`. Its iteration order is never used.
     public private(set) var indexOfNode: [NodeID: Int] = [:]
     var elections: [Election] = []
     var links = SimulatedLinks()
     /// When timed copies end.
     private(set) var copiesEnd: [Instant] = []
 
-    /// In the order in which they began.
+    /// The outages of groups, in the order in which they began.
     public internal(set) var outages: [SimulatedOutage] = []
     /// Bytes of finished and running copies.
     private(set) var copiedBytes: UInt64 = 0
@@ -60,7 +60,7 @@ public struct Fleet {
         indexOfNode[id] = node
     }
 
-    /// The process ends. Its identity, replicas and terms are durable.
+    /// Ends the node's process. Its identity, replicas and terms are durable.
     mutating func stop(_ node: Int) {
         nodes[node].isRunning = false
         stepDown(node: node)
@@ -100,7 +100,7 @@ public struct Fleet {
 
     // MARK: Copies
 
-    /// `rate` is in bytes per second; see `timings` for 0 and nil.
+    /// Starts a copy at `rate` bytes per second. With 0 it is complete at once, and with nil it stalls.
     mutating func startCopy(_ bytes: UInt64, at rate: UInt64?, receivers: Int = 1) -> SimulatedCopy
     {
         guard let rate else { return .stalled }

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Bytes that arrive at an even pace.
+/// A copy whose bytes arrive at a constant rate.
 struct SimulatedCopy: Sendable {
     var begunAt: Instant
     var endsAt: Instant
@@ -43,7 +43,8 @@ public struct SimulatedGroup: Sendable {
         public let place: Placement
         var copy: SimulatedCopy
 
-        /// Nil unless it is receiving a snapshot. A group without data sends only its log.
+        /// Returns the bytes received so far, or nil unless the learner is receiving a snapshot. A
+        /// group without data sends only its log.
         func snapshotBytes(_ now: Instant) -> UInt64? {
             copy.isWhole(now) || copy.bytes == 0 ? nil : copy.bytes(now)
         }
@@ -60,14 +61,14 @@ public struct SimulatedGroup: Sendable {
     public internal(set) var learners: [Learner] = []
     /// The term of the latest leader.
     public internal(set) var term = Term.none
-    /// `.none` if the group has no leader.
+    /// The leading replica, or `.none` if the group has no leader.
     public internal(set) var leader = ReplicaID.none
     /// The index of the leader's node, which is running.
     var leaderNode: Int?
     /// The index of the last applied entry.
     public internal(set) var index = LogIndex.none
     var imports: [ShardCopy] = []
-    /// The entries that followers lack; see `Fleet.replicate`. For look-up only.
+    /// The number of entries that each follower lacks; see `Fleet.replicate`. Its iteration order is never used.
     var backlogs: [ReplicaID: UInt64] = [:]
 
     init(_ id: GroupID, voters: [Placement]) {
@@ -115,6 +116,6 @@ public struct SimulatedGroup: Sendable {
 public struct SimulatedOutage: Hashable, Sendable {
     public var group: GroupID
     public var from: Instant
-    /// Nil while it lasts.
+    /// When the outage ended, or nil while it lasts.
     public var to: Instant?
 }

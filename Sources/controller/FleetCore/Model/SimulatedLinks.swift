@@ -21,7 +21,7 @@ struct SimulatedLinks {
     private static let memory = Nanoseconds.seconds(300)
     /// Segments per second between nodes that share a group, and between others, which only exchange pings.
     private static let segmentRates: (busy: UInt64, idle: UInt64) = (500, 1)
-    /// A slow link drops packets, which is how it slows its senders down.
+    /// The percentage of packets that a slow link drops, which is how it slows its senders down.
     private static let slowLossPercent: UInt64 = 10
     private static let roundTrip = Nanoseconds.microseconds(200)
 
@@ -54,7 +54,8 @@ struct SimulatedLinks {
         return troubles.isEmpty ? nil : previous
     }
 
-    /// As on real nodes, troubled links come first, and the others take turns. `partners` share a group with `node`.
+    /// Returns a node's link measurements. As on real nodes, troubled links come first, and the
+    /// others take turns. `partners` share a group with `node`.
     func report(
         of node: Int, since: Instant, partners: [Int], among nodes: [SimulatedNode], now: Instant
     ) -> [LinkMeasurement] {

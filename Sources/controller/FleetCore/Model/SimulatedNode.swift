@@ -18,23 +18,23 @@ public struct SimulatedNode: Sendable {
     var sequence: UInt64 = 0
     public internal(set) var seenControllerTerm = Term.none
 
-    /// In a network partition, it reaches only the nodes with the same number.
+    /// The node's side of a network partition. It reaches only the nodes with the same number.
     var side = 0
-    /// Its followers respond, but append no entries.
+    /// Whether the node's followers respond, but append no entries.
     public var isDeaf = false
-    /// Its disks take nothing more.
+    /// Whether the node's disks report no free space.
     public var isFull = false
-    /// Its disks have failed, and all its replicas with them. The process still runs.
+    /// Whether the node's disks have failed, and all its replicas with them. The process still runs.
     public internal(set) var hasFailedDisks = false
     /// The percentage of its traffic that its network link can carry.
     var linkPercent: UInt64 = 100
     public internal(set) var latestDisks: [DiskReport] = []
 
-    /// At most one of each group, in order of groups.
+    /// The node's replicas, at most one of each group, in order of group.
     public var replicas: [SimulatedReplica] = []
-    /// The groups whose `leaderNode` it is, in order.
+    /// The groups that the node leads, in order.
     public internal(set) var leads: [GroupID] = []
-    /// Removed replicas, which a late command must not recreate. For look-up only.
+    /// Removed replicas, which a late command must not recreate. Its iteration order is never used.
     var removed: Set<ReplicaID> = []
     /// The node's initial disk reports, and the bytes of records on each disk at that time.
     var disks: [DiskReport]
@@ -64,7 +64,7 @@ public struct SimulatedNode: Sendable {
 
     // MARK: Replicas
 
-    /// The index in `replicas`.
+    /// Returns the index in `replicas` of the group's replica.
     func slot(of group: GroupID) -> Int? {
         let slot = insertionSlot(of: group)
         return slot < replicas.count && replicas[slot].group == group ? slot : nil
@@ -107,7 +107,7 @@ public struct SimulatedNode: Sendable {
 
     // MARK: Disks
 
-    /// Less than this is free on a full disk.
+    /// A disk is full if it has less than this many bytes free, or less than a 32nd of its size if that is smaller.
     private static let roomMin: UInt64 = 1 << 30
 
     /// The disks, given what the replicas on each have now.

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// What elections compare.
+/// The term and the end of a replica's log, which elections compare.
 public struct SimulatedLog: Sendable {
     public internal(set) var term = Term.none
     var lastTerm = Term.none
@@ -21,7 +21,7 @@ public struct SimulatedReplica: Sendable {
     /// Index of the data directory.
     let disk: UInt8
     public internal(set) var log = SimulatedLog()
-    /// The latest of each recently verified shard. Not durable.
+    /// The latest digest of each recently verified shard. A restart loses them.
     public internal(set) var digests: [ShardDigest] = []
 
     init(_ id: ReplicaID, of group: Group, disk: UInt8) {

@@ -4,13 +4,14 @@ import TelemetryCore
 
 public enum CapacityCheck {
     private static let noticeDays: UInt64 = 30
-    /// About the time that it takes to get machines.
+    /// Running out of space within this many days is a warning, because it takes about that long to get machines.
     private static let warningDays: UInt64 = 7
-    /// The usage that leaves room for the data of a failed node.
+    /// The disk usage, in percent, that leaves enough space for the data of a failed node.
     private static let advisedPercent: UInt64 = 70
 
-    /// `space` is that of all nodes, of which their own files take `dataBytes`. Where those are under a tenth of what
-    /// is used, other programs fill the disks, and more nodes are not the remedy.
+    /// Returns a finding if the disks will be full within `noticeDays`. `space` is that of all
+    /// nodes, of which their own files take `dataBytes`. If those are under a tenth of what is
+    /// used, other programs fill the disks, and more nodes are not the remedy.
     public static func finding(space: ResourceUsage, dataBytes: UInt64, bytesPerDay: UInt64?)
         -> Finding?
     {
@@ -30,7 +31,7 @@ public enum CapacityCheck {
                 + "below \(advisedPercent) % for \(noticeDays) days, or delete data")
     }
 
-    /// Rounded up.
+    /// Formats a size, rounding up.
     private static func size(_ mebibytes: UInt64) -> String {
         mebibytes < 1 << 10 ? "\(mebibytes) MiB" : "\((mebibytes + 1_023) >> 10) GiB"
     }

@@ -4,7 +4,8 @@ import KVBase
 import TelemetryCore
 
 public enum CertificateCheck {
-    /// One finding for all of them, because certificates are usually issued together. RK072 covers managed ones.
+    /// Returns one finding for all certificates that expire within `before`, because they are
+    /// usually issued together. RK072 covers those that the cluster renews itself.
     public static func finding(
         _ certificates: [(holder: Subject, validity: CertificateValidity)], before: Nanoseconds,
         now: Timestamp

@@ -5,7 +5,7 @@ import KVBase
 public struct ClientLoads: Sendable {
     public struct Client: Sendable {
         let name: String
-        /// The number of small requests that would cost nodes as much, in one round.
+        /// The client's load in one report, as the number of small requests that would cost nodes as much.
         var cost: UInt64
         var tables: [String]
 
@@ -19,14 +19,14 @@ public struct ClientLoads: Sendable {
     /// The interval at which a router reports its clients. It skips rounds without requests.
     static let roundSeconds: UInt64 = 5
     private static let lifetime = Nanoseconds.seconds(roundSeconds + 1)
-    /// Per router. The others only count towards the total.
+    /// The most clients that are kept by name for each router. The others only count towards the total.
     private static let namedMax = 8
 
     private var rounds: [(router: UInt64, at: Instant, busiest: [Client], total: UInt64)] = []
 
     public init() {}
 
-    /// `router` identifies a connection, because routers may share a name.
+    /// Replaces a router's previous report. `router` identifies a connection, because routers may share a name.
     public mutating func record(_ clients: [Client], from router: UInt64, now: Instant) {
         rounds.removeAll { $0.router == router || now - $0.at >= Self.lifetime }
         let busiest = clients.sorted { $0.cost > $1.cost }.prefix(Self.namedMax)
@@ -34,7 +34,7 @@ public struct ClientLoads: Sendable {
             (router, now, Array(busiest), min(clients.reduce(0) { $0 + $1.cost }, 1 << 44)))
     }
 
-    /// Busiest first.
+    /// Returns the clients in the recent reports, busiest first, and the total load.
     func current(now: Instant) -> (clients: [Client], total: UInt64) {
         let fresh = rounds.filter { now - $0.at < Self.lifetime }
         var byName: [String: Client] = [:]

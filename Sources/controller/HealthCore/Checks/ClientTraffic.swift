@@ -10,7 +10,7 @@ public struct ClientTraffic: Sendable {
     let total: TelemetryWindow
     private let byRouter: [(name: String, window: TelemetryWindow)]
 
-    /// Covers at most half of `sustain`, so that a single event leaves the window before it could be reported.
+    /// Takes a window of at most half of `sustain`, so that a single event leaves it before it could be reported.
     public init(
         _ telemetry: ClusterTelemetry, routers: [String], sustain: Nanoseconds, now: Instant
     ) {

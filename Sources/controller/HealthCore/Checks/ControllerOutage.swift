@@ -1,7 +1,8 @@
 // The finding that a client makes for itself when no controller is active.
 
 extension Finding {
-    /// `unreachable` and `standing` are the controllers that did not and did respond.
+    /// Returns the finding for a cluster without an active controller. `unreachable` are the
+    /// controllers that did not respond, and `standing` those that did.
     public static func noActiveController(unreachable: [String], standing: [String]) -> Finding {
         var parts: [String] = []
         if !unreachable.isEmpty { parts.append("no response from \(unreachable.abbreviated())") }

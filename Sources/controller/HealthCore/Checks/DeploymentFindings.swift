@@ -1,6 +1,7 @@
 // Findings about gaps in a deployment that would otherwise go unnoticed until a failure.
 
-/// Applies only to clusters on several machines; a single machine is treated as a trial.
+/// Finds missing routers, zones and backups. It applies only to clusters on several machines,
+/// because a single machine is treated as a trial.
 public struct DeploymentFindings {
     private let machines: Int
     private let routers: Int

@@ -8,7 +8,7 @@ public struct ErrorRateCheck: Sendable {
 
     public init() {}
 
-    /// Call once a second.
+    /// Returns a finding once at least `percent` of the requests have failed for `sustain`. Call this once a second.
     public mutating func observe(
         _ traffic: ClientTraffic, percent: UInt64, sustain: Nanoseconds, now: Instant
     ) -> Finding? {
@@ -27,7 +27,8 @@ public struct ErrorRateCheck: Sendable {
                 "resolve the findings above first; kvctl load slow lists requests that timed out")
     }
 
-    /// Blocked clients complete nothing until they time out, so overdue requests count as failed.
+    /// Returns the percentage of failed requests. Overdue ones count too, because blocked clients
+    /// complete nothing until they time out.
     private static func failedPercent(_ window: TelemetryWindow) -> UInt64 {
         (window.traffic.errors + window.overdueRequests)
             .percent(of: window.traffic.requests + window.overdueRequests)

@@ -14,7 +14,7 @@ public enum HostCheck {
             (self.daemon, self.address, self.isUp) = (daemon, address, isUp)
         }
 
-        /// A loopback address names no host: such a cluster has only one machine.
+        /// The daemon's host, or nil for a loopback address, since such a cluster has only one machine.
         fileprivate var host: String? {
             guard let address = try? SocketAddress.parse(address), !address.isLoopback,
                 !address.isEveryInterface
@@ -23,7 +23,8 @@ public enum HostCheck {
         }
     }
 
-    /// One finding for each host with several daemons that `findings` all report as down. Theirs remain, as its effects.
+    /// Returns one finding for each host with several daemons that `findings` all report as down.
+    /// The findings about those daemons remain, as its effects.
     public static func findings(_ members: @autoclosure () -> [Member], given findings: [Finding])
         -> [Finding]
     {

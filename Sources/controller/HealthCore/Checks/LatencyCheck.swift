@@ -3,14 +3,15 @@
 import KVBase
 import TelemetryCore
 
-/// The usual latency is the median p99 of the last hour of traffic, without incidents. Latencies are microseconds.
+/// Reports client latency that is far above the usual, which is the median p99 of the last hour of
+/// traffic without incidents. Latencies are in microseconds.
 public struct LatencyCheck: Sendable {
     private static let samplesMin = 6
     private static let samplesMax = 720
     private static let requestsMin: UInt64 = 5
     /// In light traffic the p99 is a single request, so this many of the slowest are always ignored.
     private static let outliers: UInt64 = 2
-    /// An increase that lasts this long is a new workload.
+    /// An increase that lasts this long is accepted as a new workload, and no longer reported.
     private static let acceptAfter = Nanoseconds.seconds(6 * 3_600)
 
     private var samples: [UInt64] = []
@@ -20,7 +21,8 @@ public struct LatencyCheck: Sendable {
 
     public init() {}
 
-    /// Call once a second on the active controller.
+    /// Returns a finding once the latency has been `factor` times the usual, and at least `floor`,
+    /// for `sustain`. Call this once a second on the active controller.
     public mutating func observe(
         _ traffic: ClientTraffic, factor: UInt64, floor: Nanoseconds, sustain: Nanoseconds,
         now: Instant
@@ -32,7 +34,8 @@ public struct LatencyCheck: Sendable {
         return condition.finding
     }
 
-    /// Call once a second on a standby, so that the baseline survives a failover.
+    /// Learns the usual latency without reporting. Call this once a second on a standby, so that
+    /// the baseline survives a failover.
     public mutating func standBy(_ window: TelemetryWindow?, now: Instant) {
         condition = SustainedCondition()
         if let window { learn(window, now: now) }

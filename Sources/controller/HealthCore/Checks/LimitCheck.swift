@@ -17,7 +17,8 @@ public struct LimitCheck: Sendable {
         return isNear(totalBytes - min(freeBytes, totalBytes), totalBytes) ? .caution : nil
     }
 
-    /// Large hashes stop becoming tables at half of the limit. Not every cluster needs that, so it is a plain notice.
+    /// Checks the number of tables. Large hashes stop becoming tables at half of the limit, which
+    /// is only a notice because not every cluster needs that.
     public func tables(_ count: UInt64, limit: UInt64) -> Finding? {
         guard isNear(count, limit / 2) else { return nil }
         return Finding(
@@ -28,7 +29,8 @@ public struct LimitCheck: Sendable {
             advice: "drop unused tables, or combine small ones under key prefixes")
     }
 
-    /// Connections use descriptors, so a daemon gets one finding, for the fuller of the two.
+    /// Checks a daemon's connections and file descriptors. Connections use descriptors, so it gets
+    /// one finding, for the fuller of the two.
     public func resources(
         of daemon: Subject, connections: ResourceUsage?, descriptors: ResourceUsage?
     ) -> Finding? {

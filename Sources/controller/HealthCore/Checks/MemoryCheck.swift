@@ -6,7 +6,7 @@ import TelemetryCore
 public enum MemoryCheck {
     /// Above this share of the limit, little is left for the page cache. The alert KVMemoryPressure uses it too.
     private static let nearPercent: UInt64 = 90
-    /// Above this, the kernel must evict pages that are in use, and the daemon stalls.
+    /// Above this percentage of the limit, the kernel must evict pages that are in use, and the daemon stalls.
     private static let exhaustedPercent: UInt64 = 97
     /// How long a kill is reported, as by the alert KVOutOfMemory. A clean restart ends that earlier.
     private static let killReportedFor = Nanoseconds.seconds(3_600)

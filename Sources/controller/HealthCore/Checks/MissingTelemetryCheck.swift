@@ -7,13 +7,14 @@ public struct MissingTelemetryCheck: Sendable {
     /// A longer gap between observations means that the controller itself stalled, and has reports left to read.
     private static let gapMax = Nanoseconds.seconds(3)
 
-    /// For look-up only.
+    /// Since when each daemon has been expected to report. Its iteration order is never used.
     private var expectedSince: [Subject: Instant] = [:]
     private var observedAt = Instant.origin
 
     public init() {}
 
-    /// Call once a second with the daemons that should be reporting, and the age of their latest reports.
+    /// Returns a finding about the daemons that have sent no telemetry for `silenceMax`. Call this
+    /// once a second with all that should be reporting, and the age of their latest reports.
     public mutating func observe(_ daemons: [(daemon: Subject, age: Nanoseconds?)], now: Instant)
         -> Finding?
     {

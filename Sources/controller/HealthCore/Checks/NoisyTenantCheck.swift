@@ -2,13 +2,14 @@
 
 import KVBase
 
-/// A cluster's main application always has most of the load, so a client must also be far above its own average.
+/// Detects a client that suddenly dominates the load. A cluster's main application always has most
+/// of the load, so a client must also be far above its own average.
 public struct NoisyTenantCheck: Sendable {
     private static let factor: UInt64 = 3
     /// The time constant of the averages, in observations.
     private static let smoothing: UInt64 = 600
     private static let trackedMax = 256
-    /// Until every router has reported, all load counts as usual.
+    /// How long all load counts as usual at first, until every router has reported.
     private static let warmUp = Nanoseconds.seconds(ClientLoads.roundSeconds + 1)
     /// Load that lasts this long is the client's new average.
     private static let acceptAfter = Nanoseconds.seconds(3_600)
@@ -21,7 +22,8 @@ public struct NoisyTenantCheck: Sendable {
 
     public init() {}
 
-    /// Call once a second. `rate` is in small requests per second.
+    /// Returns a finding once a client has caused `percent` of the load, and at least `rate` small
+    /// requests per second, for `sustain`. Call this once a second.
     public mutating func observe(
         _ loads: ClientLoads, percent: UInt64, rate: UInt64, sustain: Nanoseconds, now: Instant
     ) -> Finding? {

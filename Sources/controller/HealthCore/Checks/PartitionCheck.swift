@@ -21,7 +21,7 @@ public enum PartitionCheck {
         }
     }
 
-    /// A node that the controller does not hear either is down, not partitioned.
+    /// A node without heartbeats for this long is down rather than partitioned.
     private static let silenceMax = Nanoseconds.seconds(2)
 
     /// Attributes each link to the end that has lost more peers, so an isolated daemon gets a single finding.
@@ -42,7 +42,7 @@ public enum PartitionCheck {
         .sorted { rank($0.key) < rank($1.key) }.map { finding(about: $0.key, $0.value) }
     }
 
-    /// For a node that sends no heartbeats, but responds to the leaders of its groups.
+    /// Returns the finding for a node that sends no heartbeats, but responds to the leaders of its groups.
     public static func finding(node: String, cutOffFrom controller: String) -> Finding {
         Finding(
             .nodeUnreachable, .warning, about: [.node(node), .controller(controller)],

@@ -6,9 +6,9 @@ public struct StuckOperationCheck: Sendable {
     /// An operation that is neither paused nor only proposed.
     public struct Operation: Sendable {
         public enum Activity: Sendable {
-            /// `unreportedBytes`: how much the step may process without showing progress.
+            /// The operation is running a step, which may process `unreportedBytes` without showing progress.
             case working(unreportedBytes: UInt64)
-            /// It may be queued behind operations on the same groups, or behind any if it names no group.
+            /// The operation may be queued behind others on the same groups, or behind any if it names no group.
             case waiting
         }
 
@@ -16,7 +16,7 @@ public struct StuckOperationCheck: Sendable {
         let parent: UInt32
         let groups: [GroupID]
         let activity: Activity
-        /// Any change counts as progress.
+        /// Counters of the operation. Any change of them counts as progress.
         let progress: [UInt64]
 
         public init(
@@ -55,7 +55,7 @@ public struct StuckOperationCheck: Sendable {
     /// The slowest rate expected of a step that shows no progress.
     private static let bytesPerSecondMin: UInt64 = 8 << 20
 
-    /// For look-up only.
+    /// The counters of each operation, and when they last changed. Its iteration order is never used.
     private var lastProgress: [UInt32: (progress: [UInt64], at: Instant)] = [:]
 
     public init() {}

@@ -7,7 +7,7 @@ struct SustainedCondition: Sendable {
     private static let clearAfter = Nanoseconds.seconds(3)
 
     private var period: (start: Instant, last: Instant)?
-    /// The latest candidate, once there has been one without interruption for long enough.
+    /// The finding to report, which is nil until the condition has lasted without interruption for `sustain`.
     private(set) var finding: Finding?
 
     var duration: Nanoseconds { period.map { $0.last - $0.start } ?? .zero }

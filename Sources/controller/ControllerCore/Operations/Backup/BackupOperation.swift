@@ -22,7 +22,7 @@ struct BackupOperation: OperationMachine {
         case awaitJob
     }
 
-    /// How far one log must be stored.
+    /// The position up to which one group's log must be backed up.
     private struct Watermark: Sendable {
         var sendAgainAt = Instant.origin
         /// When the log committed a marker. Later reports include it, and so all writes acknowledged before.

@@ -24,11 +24,11 @@ public struct FormerShardRelease: Sendable {
         case forget(String)
     }
 
-    /// A copy stays this many times `release.after` for a member that has missed the move.
+    /// While a member of the new group has missed the move, the copy stays for up to this many times `release.after`.
     private static let absenceFactor: UInt64 = 10
 
     public let record: FormerShard
-    /// Why the copy still exists although its time has come. It is empty before that time.
+    /// Why the copy still exists although `release.after` has passed. It is empty until then.
     public private(set) var note = ""
     /// Whether replicas of a current owner were found to differ.
     public private(set) var isDisputed = false
@@ -41,7 +41,7 @@ public struct FormerShardRelease: Sendable {
     private var findings: [String] = []
     /// Whether the newest command is the release, rather than a `verify`.
     private var isReleasing = false
-    /// The newest command, or 0 if none is in flight.
+    /// The ID of the newest command, or 0 if none is in flight.
     private var command: UInt64 = 0
     private var sendAgainAt = Instant.origin
     /// Whether `verify` has succeeded, so that digests will arrive.
@@ -63,8 +63,8 @@ public struct FormerShardRelease: Sendable {
 
     // MARK: Progress
 
-    /// Returns what to do in this sweep. `budget` counts how many more expired copies may be worked on. A copy
-    /// that `isInTheWay` of a move needs no budget and does not wait for its time, only for the verification.
+    /// Returns the next action. `budget` is the number of expired copies that may still be worked on in this sweep. A
+    /// copy that blocks a move (`isInTheWay`) ignores the budget and `release.after`, but is still verified.
     mutating func sweep(
         isInTheWay: Bool, budget: inout UInt64, in cluster: some FormerShardCluster, now: Instant
     ) -> Action? {
@@ -131,8 +131,8 @@ public struct FormerShardRelease: Sendable {
         return (target, commit)
     }
 
-    /// With bulk transfers, the log does not carry the moved records. A member that was away pulls them from
-    /// the former copy, and would otherwise need a snapshot of its whole group.
+    /// Whether a member of the new group has missed the move. With bulk transfers the log does not carry the moved
+    /// records, so that member pulls them from the former copy, and would otherwise need a snapshot of its whole group.
     private mutating func isNeededByMember(in cluster: some FormerShardCluster, now: Instant)
         -> Bool
     {
@@ -155,7 +155,7 @@ public struct FormerShardRelease: Sendable {
 
     // MARK: Verification
 
-    /// Shards cover the keys without gaps, so the list is complete as long as none of them has changed.
+    /// Lists the shards that now hold the copy's keys, and restarts the verification if one of them has changed.
     private mutating func findOwners(in shards: Shards) {
         guard owners.isEmpty || owners.contains(where: { shards[$0.id] != $0 }) else { return }
         restart()
@@ -164,7 +164,7 @@ public struct FormerShardRelease: Sendable {
         }
     }
 
-    /// Increments `verifiedCount` once the shard's replicas agree.
+    /// Advances the verification of one shard, and increments `verifiedCount` once its replicas agree.
     private mutating func verify(_ shard: Shard, in cluster: some FormerShardCluster, now: Instant)
         -> Action?
     {
@@ -229,7 +229,7 @@ public struct FormerShardRelease: Sendable {
 
     // MARK: Commands
 
-    /// Returns the previous command, whose outcome no longer counts.
+    /// Records the ID of a command that was sent. Returns that of the previous one, whose outcome no longer counts.
     mutating func didSend(_ id: UInt64, repeatAt time: Instant) -> UInt64 {
         defer { (command, sendAgainAt) = (id, time) }
         return command

@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Finds the commands that remove replicas which no group wants any more: replaced ones, those that a
-/// recovered group went on without, and abandoned learners. The commands are repeated until they take effect.
+/// Finds the commands that remove replicas which no group wants any more: replaced ones, those dropped by a
+/// quorum recovery, and abandoned learners. The commands are repeated until they take effect.
 struct RetiredReplicaSweep<Cluster: ClusterState> {
     let cluster: Cluster
     let pending: PendingDeletions

@@ -3,10 +3,10 @@
 import KVBase
 import ShardCore
 
-/// Never goes back: a snapshot that is sent again, or a leader that counts again, shows nothing
-/// before it has come further.
+/// Tracks the progress and rate of one copy. The progress never decreases: a restarted snapshot
+/// shows none until it passes its earlier position.
 ///
-/// Bytes arrive in slices, so time is measured from one arrival to another. Pauses and outages are left out.
+/// Bytes arrive in slices, so time is measured from one arrival to the next. Pauses and outages are left out.
 public struct CopyProgress: Sendable {
     private struct Span {
         var time = Nanoseconds.zero
@@ -17,27 +17,29 @@ public struct CopyProgress: Sendable {
     private static let silenceMax = Nanoseconds.seconds(10)
     private static let spanMin = Nanoseconds.seconds(5)
     private static let throttleMemory = Nanoseconds.seconds(60)
-    /// Of the slices at the start of a copy.
+    /// The largest size of the first slices of a copy.
     private static let sliceBytesMax: UInt64 = 8 << 20
 
     public private(set) var bytes: UInt64 = 0
     public private(set) var records: UInt64 = 0
     /// How many shards a restore copies in parallel now.
     var restoringShards = 0
-    /// For how long this controller has seen it run.
+    /// How long this controller has seen the copy run.
     private(set) var runningTime = Nanoseconds.zero
-    /// As the one that copies now counts them.
+    /// The last totals from the current leader, which counts from zero when it takes over.
     private var counted = (bytes: UInt64(0), records: UInt64(0))
-    /// Nil before the first arrival, and after an interruption.
+    /// When bytes last arrived. It is nil before the first arrival, and after an interruption.
     private var advancedAt: Instant?
-    /// The rate is that of both. They grow with the copy: seconds say little about the next hours.
+    /// The rate is measured over `older` and `newer` together. Both spans grow with the copy,
+    /// because a few seconds say little about the next hours.
     private var older = Span()
     private var newer = Span()
-    /// Nil if unknown, and after an interruption.
+    /// When the copy began. It is nil if that is unknown, and after an interruption.
     private var began: Instant?
-    /// Between the last two arrivals.
+    /// The time between the last two arrivals.
     private var interval = Nanoseconds.zero
-    /// From `began` to the first arrival. Slices queue up behind it, so the next intervals alone are too short.
+    /// The span from `began` to the first arrival. Later slices queue up behind the first, so their
+    /// intervals alone would overstate the rate.
     private var first = Span()
     private var throttledAt: Instant?
     private let kind: OperationRecord.Kind
@@ -47,10 +49,11 @@ public struct CopyProgress: Sendable {
         self.began = began
     }
 
-    /// A node reports that it holds the copy back.
+    /// Records that a node is throttling the copy.
     mutating func recordThrottled(now: Instant) { throttledAt = now }
 
-    /// A copy that clients starve of CPU time leaves its rate unused, and stops reporting the flag. So it is remembered.
+    /// Whether the copy was throttled within `throttleMemory`. A copy that clients starve of CPU
+    /// time stays below its rate limit and stops reporting the flag, so the flag is remembered.
     private var isThrottled: Bool {
         guard let throttledAt, let advancedAt else { return false }
         return advancedAt - throttledAt <= Self.throttleMemory
@@ -66,11 +69,11 @@ public struct CopyProgress: Sendable {
         }
     }
 
-    /// Work that is done but unreported. A restored shard reports a slice once the followers have it, and by then its
-    /// leader has the next one. Over several shards, that is much of a small table.
+    /// The estimated bytes that are copied but not yet reported. A restored shard reports a slice once the followers
+    /// have it, and by then its leader has the next one. Over several shards, that is much of a small table.
     var bytesInFlight: UInt64 { min(first.bytes, Self.sliceBytesMax) * UInt64(restoringShards) }
 
-    /// So much is there.
+    /// Records that `reached` bytes have been copied in total. A value below the known total is ignored.
     mutating func reach(_ reached: UInt64, now: Instant) {
         guard reached > bytes else { return }
         defer { (bytes, advancedAt) = (reached, now) }
@@ -87,7 +90,8 @@ public struct CopyProgress: Sendable {
         newer = Span(time: newer.time + (now - advancedAt), bytes: newer.bytes + (reached - bytes))
     }
 
-    /// A leader counts what it copied since it leads; one that took over goes on where the last one was.
+    /// Records a leader's totals. Each leader counts from zero, so a new leader's totals are added
+    /// to its predecessor's.
     mutating func count(bytes: UInt64, records: UInt64, now: Instant) {
         if bytes < counted.bytes || records < counted.records { counted = (0, 0) }
         self.records += records - counted.records
@@ -100,10 +104,10 @@ public struct CopyProgress: Sendable {
         count(bytes: report.storedBytes, records: report.records, now: now)
     }
 
-    /// The time until the next arrival says nothing about the rate.
+    /// Excludes the time until the next arrival from the rate.
     mutating func interrupt() { (advancedAt, began) = (nil, nil) }
 
-    /// As `reach`, for a copy that counts records too.
+    /// Records the totals of a copy that counts records as well as bytes.
     mutating func reach(_ reached: UInt64, records: UInt64, now: Instant) {
         if reached > bytes { self.records = records }
         reach(reached, now: now)
@@ -131,7 +135,7 @@ public struct CopyProgress: Sendable {
     /// How long the copy has probably worked since the last arrival. If the next one is overdue, it may have stalled.
     func unreportedTime(now: Instant) -> Nanoseconds { min(now - (advancedAt ?? now), interval) }
 
-    /// Nil while the copy stands still, or was not watched long enough.
+    /// Returns the measured rate, or nil if the copy has stalled or was not observed for long enough.
     public func bytesPerSecond(now: Instant) -> UInt64? { rate(over: [older, newer], now: now) }
 
     private func rate(over spans: [Span], now: Instant) -> UInt64? {
@@ -142,6 +146,6 @@ public struct CopyProgress: Sendable {
 }
 
 extension CopyReport {
-    /// As `ShardReport.bytes` counts them: with each record's key prefix and header.
+    /// The copied bytes including each record's key prefix and header, as `ShardReport.bytes` counts them.
     var storedBytes: UInt64 { bytes + records * (8 + 17) }
 }

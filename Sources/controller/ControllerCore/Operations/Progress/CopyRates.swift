@@ -4,23 +4,24 @@ import KVBase
 import ShardCore
 
 struct CopyRates: Sendable {
-    /// A new replica reports what it has pulled. It still has to ingest the last slices and become a voter.
+    /// The time from a new replica's last progress report until it is a voter. It reports slices
+    /// when it has pulled them, and must still ingest them.
     static let millisecondsToJoin: UInt64 = 200
-    /// To verify a record takes about as long as to verify so many more bytes.
+    /// The overhead of verifying one record, as an equivalent number of bytes.
     private static let recordCost: UInt64 = 192
-    /// Of an unthrottled verification, in units of `cost`, until one was timed.
+    /// The assumed speed of an unthrottled verification until one was timed, in units of `cost`.
     private static let usualReading = CopySpeed(bytesPerSecond: 128 << 20)
     /// A verification's share of the time of its copy. It is about a third at full speed, and half when both are
     /// held back by client latency or `copy.rate`.
     private static let usualVerificationPercent: UInt64 = 40
 
-    /// Of the newest copy of each kind that could be timed.
+    /// The speeds of the newest timed shard move, replica snapshot and restore.
     var move: CopySpeed?
     var fill: CopySpeed?
     var restore: CopySpeed?
-    /// Of the newest unthrottled verification, in units of `cost`.
+    /// The speed of the newest unthrottled verification, in units of `cost`.
     private var verification: CopySpeed?
-    /// Its share of the time of its copy.
+    /// The duration of the newest unthrottled verification, in percent of the duration of its copy.
     private var verificationPercent = CopyRates.usualVerificationPercent
 
     var shard: UInt64? { move?.bytesPerSecond }
@@ -39,15 +40,16 @@ struct CopyRates: Sendable {
 
     // MARK: Phases
 
-    /// Of a moved shard. Its copy has read the same records on the same nodes, so the copy's pace already reflects
-    /// their number and size, the load of the machines and `copy.rate`.
+    /// Estimates the verification time of a moved shard. The copy has read the same records on the same
+    /// nodes, so its speed already reflects their number and size, the load of the machines and `copy.rate`.
     func milliseconds(toVerify bytes: UInt64, copiedAt speed: CopySpeed?) -> UInt64 {
         guard let speed else { return (verification ?? Self.usualReading).milliseconds(for: bytes) }
         let percent = speed.isThrottled ? Self.usualVerificationPercent : verificationPercent
         return speed.milliseconds(for: bytes) * percent / 100
     }
 
-    /// The pace of an unthrottled restore depends on the backup destination, which a verification does not read.
+    /// Estimates the verification time of restored data. An unthrottled restore's speed is a poor
+    /// guide, because it depends on the backup destination, which a verification does not read.
     func milliseconds(toVerifyRestored bytes: UInt64, copiedAt speed: CopySpeed?) -> UInt64 {
         guard let speed, !speed.isThrottled else {
             return milliseconds(toVerify: bytes, copiedAt: speed)
@@ -58,12 +60,12 @@ struct CopyRates: Sendable {
         return min(Self.usualReading.milliseconds(for: cost), speed.milliseconds(for: bytes) / 3)
     }
 
-    /// The last step of a restore, which backs up `bytes` of the new table. An unlimited restore takes three times
-    /// as long as that, and up to eight times as long as reading the records. Any further time was spent waiting for the
-    /// scheduler, and the backup will wait as long.
+    /// Estimates the last step of a restore, which backs up `bytes` of the new table. An unthrottled restore
+    /// takes three times as long as that step, and up to eight times as long as reading the records. Any
+    /// further time was spent waiting for the scheduler, and the backup will wait as long.
     ///
-    /// Finished shards are backed up while the `uncopied` bytes are restored. That work delays the copy, and does not
-    /// shorten the fixed wait at the end.
+    /// Finished shards are backed up while the `uncopied` bytes are restored. That work delays the
+    /// copy, and does not shorten the fixed wait at the end.
     func milliseconds(toBackUp bytes: UInt64, copiedAt speed: CopySpeed?, uncopied: UInt64 = 0)
         -> UInt64
     {
@@ -82,7 +84,7 @@ struct CopyRates: Sendable {
 
     // MARK: Plans; nil until a copy was timed
 
-    /// To copy and verify a shard. `limit` is `copy.rate`, if it is set for the cluster.
+    /// Estimates the time to copy and verify a shard. `limit` is `copy.rate`, if it is set for the cluster.
     func seconds(toMove bytes: UInt64, limit: UInt64? = nil) -> UInt64? {
         guard bytes > 0 else { return 0 }
         var speed = move
@@ -94,7 +96,7 @@ struct CopyRates: Sendable {
             move.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: move))
     }
 
-    /// To copy, verify and back up a table.
+    /// Estimates the time to restore, verify and back up a table.
     func seconds(toRestore bytes: UInt64) -> UInt64? {
         guard bytes > 0 else { return 0 }
         guard let speed = restore ?? move else { return nil }
@@ -103,7 +105,7 @@ struct CopyRates: Sendable {
                 + milliseconds(toBackUp: bytes, copiedAt: speed))
     }
 
-    /// To fill new replicas: one at a time on each disk, and `parallelMax` in all.
+    /// Estimates the time to copy new replicas, one at a time on each disk and `parallelMax` at a time in all.
     func seconds(toFill plans: [Replacement], parallelMax: UInt64) -> UInt64? {
         let byDisk = Dictionary(plans.map { ($0.new, $0.bytes) }, uniquingKeysWith: +).values
         let longest = max(byDisk.max() ?? 0, byDisk.reduce(0, +) / parallelMax)

@@ -13,7 +13,8 @@ protocol QuorumRecoveryCluster: OwnerRecoveryCluster {
 /// The only stored step is `moving`. The group's reports decide what to do within it: `reformGroup` until the group
 /// has a leader, then `adoptMembers`. A `Reconciliation` follows, because the survivors may have outdated shards.
 struct QuorumRecovery: OperationMachine {
-    /// This exceeds every term that the lost replicas can have reached unnoticed.
+    /// How far a recovery raises the group's term, in order to exceed every term that the lost
+    /// replicas can have reached unnoticed.
     private static let termJump: UInt64 = 1_000
 
     static func start(_ plan: QuorumRecoveryPlan, in cluster: some ClusterState) -> NewOperation {

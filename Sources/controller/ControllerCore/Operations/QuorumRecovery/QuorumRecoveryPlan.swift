@@ -6,8 +6,8 @@ public struct QuorumRecoveryPlan: Sendable {
     public struct Replica: Sendable {
         public var member: Placement
         public var isLeft: Bool
-        /// It runs but does not stand for election, because it missed its promotion or lost the end of its log. It does
-        /// not count towards a majority, but may still have the longest log.
+        /// Whether the replica runs but does not stand for election, because it missed its promotion or lost
+        /// the end of its log. It does not count towards a majority, but may still have the longest log.
         public var isLacking: Bool
         /// The last reported end of its log, or nil if this controller has had no report.
         public var lastIndex: LogIndex?
@@ -33,7 +33,7 @@ public struct QuorumRecoveryPlan: Sendable {
         replicas.first { $0.member == chosen }?.lastIndex ?? LogIndex.none
     }
 
-    /// The number of entries that are known to have followed it.
+    /// The number of log entries that are known to exist beyond the chosen replica's log, and that the recovery loses.
     public var lostEntries: UInt64 {
         let ends = replicas.filter { !$0.isLeft }.compactMap(\.lastIndex)
         return ends.reduce(max(committed, lastIndex), max).rawValue - lastIndex.rawValue

@@ -10,7 +10,8 @@ struct SurvivingReplicas {
     let awaitedNode: NodeID?
     /// A live node whose replica is in the middle of a snapshot transfer.
     let snapshotReceiver: NodeID?
-    /// A leader that a live replica follows, but that is silent here. Only the controller has lost the majority then.
+    /// A leader that a live replica follows, but that sends no heartbeats to the controller. The
+    /// group then still has its majority.
     private(set) var unheardLeader: (node: NodeID, explanation: String)?
     private let group: GroupID
 

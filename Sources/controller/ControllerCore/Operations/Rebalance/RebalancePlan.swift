@@ -26,7 +26,7 @@ public struct NodeBalance: Hashable, Sendable {
 public struct ClusterBalance: Hashable, Sendable {
     /// The nodes that are not spares, in order of id.
     public var nodes: [NodeBalance]
-    /// These are in order of ID.
+    /// The groups, in order of ID.
     public var groups: [GroupForecast]
 
     /// For example, `1 to 4 replicas and 0 to 2 leaders per node, 0 to 310 requests/s and 0 B to 1 GiB per group`.

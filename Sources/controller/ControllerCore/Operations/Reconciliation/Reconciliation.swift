@@ -15,12 +15,13 @@ struct Reconciliation: OperationMachine {
         var term: Term
         /// The number of commands without an outcome.
         var awaited = 1
-        /// This is nil until the group has responded, and again once it was told to change them.
+        /// The reported shards. This is nil until the group has responded, and again once it was
+        /// sent commands that change them.
         var shards: [ShardInventory]?
         var askAgainAt: Instant
     }
 
-    /// The outcome names no more tables once it has this size.
+    /// Once the operation's outcome text has this size, no more table names are added to it.
     private static let outcomeBytesMax = 1_000
 
     /// Tables from this ID on were created after the last recovery. It is nil until the first round.
@@ -29,7 +30,7 @@ struct Reconciliation: OperationMachine {
     private var planAgainAt = Instant.origin
     /// The groups that hold no outdated shard that could disturb other operations.
     private(set) var settled: Set<GroupID> = []
-    /// The shards of the map that their groups were found to hold since the last recovery.
+    /// The shards that their groups were found to hold as the map says, since the last recovery.
     private(set) var sound: Set<ShardID> = []
     /// The tables that were reported as incomplete.
     private var incomplete: Set<TableID> = []
@@ -209,7 +210,8 @@ struct Reconciliation: OperationMachine {
         return actions
     }
 
-    /// Returns nil while `_keys` does not exist, because no name has a claim then.
+    /// Returns the tables whose names must be claimed in `_keys` again. Returns nil while `_keys`
+    /// does not exist, because no name has a claim then.
     private func unclaimedTables(in tables: Tables, before firstNewTable: TableID) -> [Table]? {
         guard let keys = tables.id(named: Table.keyspace), tables.isActive(keys) else { return nil }
         return tables.named.filter {
@@ -218,7 +220,7 @@ struct Reconciliation: OperationMachine {
         }
     }
 
-    /// A claim is a write like any other, so the recovery may have lost it.
+    /// Writes the tables' names to `_keys` again, because the recovery may have lost those writes like any others.
     private mutating func claimNames(
         of tables: [Table]?, in cluster: some ReconciliationCluster, now: Instant
     ) -> [OperationAction] {
@@ -310,8 +312,8 @@ extension Operations {
         }
     }
 
-    /// Returns the unsafe quorum recovery, or its reconciliation, that may have lost the takeover of a former copy. The
-    /// source would then have the only records.
+    /// Returns the running quorum recovery or reconciliation that may have lost the handover of
+    /// this shard. The former group would then have the only records.
     func recovery(endangering former: FormerShard, in shards: Shards) -> OperationID? {
         guard quorumRecovery != nil else { return nil }
         let owners = shards.elements.filter {

@@ -1,13 +1,13 @@
 import KVBase
 import ShardCore
 
-/// One round of a `Reconciliation`: what brings the groups and the map closer, after an unsafe quorum recovery has lost
-/// commands to a group.
+/// The commands and the metadata change for one round of a `Reconciliation`. They bring the groups
+/// and the map closer after an unsafe quorum recovery has lost commands to a group.
 ///
-/// It rests on two invariants: the epoch of a key only rises, and a group is never behind the map unless it was
-/// recovered. Each plan is rebuilt from the shards that the groups report, and advances each by one step.
+/// It rests on two invariants: the epoch of a key only rises, and a group is never behind the map unless it
+/// was recovered. Each plan is rebuilt from the shards that the groups report, and advances each by one step.
 struct ReconciliationPlan {
-    /// Keys of a shard, and the group that has the best records of them.
+    /// A key range of a shard, and the group that has the newest records for it.
     struct Piece {
         var range: KeyRange
         var group: GroupID
@@ -41,16 +41,16 @@ struct ReconciliationPlan {
     private(set) var commands = SortedRecords<GroupID, [NodeCommand.Action]>()
     /// The shards that stay in service although some of their records are lost.
     private(set) var incomplete: [Shard] = []
-    /// Shards of which another group may have put outdated records into the backup of the data.
+    /// The shards for which another group may have written outdated records to the data backup.
     private(set) var contested: [Shard] = []
-    /// Groups in which commands of operations would meet shards of the past.
+    /// The groups that still hold outdated shards, which could disturb the commands of other operations.
     private(set) var unsettled: Set<GroupID> = []
     /// Why reconciliation is unfinished even if there is nothing to do now.
     private(set) var wait: String?
 
     private let cluster: any ReconciliationCluster
     private let reported: Set<GroupID>
-    /// The groups that have not reported their shards. Keys that no other group has wait for them.
+    /// The groups that have not reported their shards. Keys that no other group holds are not reassigned until they do.
     private let silent: [GroupID]
     // All for look-up only.
     private var holdings: [Place: ShardInventory] = [:]
@@ -104,7 +104,8 @@ struct ReconciliationPlan {
 
     private func isOwn(_ one: Held) -> Bool { cluster.shards[one.shard.id]?.group == one.group }
 
-    /// A group is ahead of the map while the step of an operation is not stored yet.
+    /// Whether the shard's group holds it at the map's epoch or a later one. A group is ahead of
+    /// the map while the step of an operation is not stored yet.
     private func isHeld(_ shard: Shard) -> Bool {
         if let own = holdings[Place(group: shard.group, shard: shard.id)] {
             return own.shard.epoch >= shard.epoch
@@ -220,8 +221,8 @@ struct ReconciliationPlan {
         send(.adopt(shard, partitioning, next: next?.id ?? .none), to: shard.group)
     }
 
-    /// A group must freeze keys before it gives them up. Otherwise a backup would keep following
-    /// them in its log, or mistake their removal for the end of the table.
+    /// Fences a shard before its group gives it up. Otherwise a backup would keep following its
+    /// keys in that group's log, or mistake their removal for the end of the table.
     private mutating func freeze(_ one: Held) {
         send(
             .fence(one.shard.id, one.shard.epoch, to: one.inventory.partner ?? .none), to: one.group
@@ -230,7 +231,7 @@ struct ReconciliationPlan {
 
     // MARK: Moves under way
 
-    /// The other group of a moving shard must hold it frozen, at the previous epoch.
+    /// Ensures that the other group of a moving shard holds it fenced, at the previous epoch.
     private mutating func completePair(of one: Held) {
         guard let partner = one.inventory.partner, cluster.tables.isActive(one.shard.table) else {
             return
@@ -253,7 +254,7 @@ struct ReconciliationPlan {
         needed.formUnion(holders(of: shard).map { Place(group: $0.group, shard: $0.shard.id) })
     }
 
-    /// Gives a group the shard that is being copied from it, if it has missed that shard.
+    /// Makes the source group of a running move adopt the shard, if the recovery has lost it there.
     private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
         keepAll(of: shard)
         let whole = holders(of: shard).filter { $0.inventory.partner == nil }
@@ -287,7 +288,7 @@ struct ReconciliationPlan {
         guard table.state == .active, !isInUse(one) else { return }
         let owners = mapped[shard.table]?.filter { $0.range.overlaps(shard.range) } ?? []
         let later = owners.count { sound.contains($0.id) && $0.epoch > shard.epoch }
-        // Those may be sent here, while it has to stay for the sake of the others.
+        // Those shards may be moved to this group, while the outdated copy must stay for the other keys.
         if later > 0 { unsettled.insert(one.group) }
         guard later == owners.count else { return }
         guard !one.isLive else { return freeze(one) }

@@ -2,17 +2,18 @@ import KVBase
 
 /// Decides how long a replacement waits for its new replica to come back, and when that has caught up.
 struct NewReplicaWatch: Sendable {
-    /// This is long enough for a reboot.
+    /// How long to wait for a node that has no alternative. It is long enough for a reboot.
     private static let lastResortPatience = Nanoseconds.seconds(60)
     static let patienceMax = Nanoseconds.seconds(86_400)
     private static let goalAgeMax = Nanoseconds.seconds(2)
 
-    /// Ends with progress, not with the node's return: a node that keeps crashing must run out of time.
+    /// The node's current outage. It ends when the copy advances, not when the node returns, so
+    /// that a node that keeps crashing runs out of time.
     private var absence: (since: Instant, copyTime: Nanoseconds, copiedBytes: UInt64)?
     private var goal: (index: LogIndex, at: Instant)?
 
-    /// How much longer to wait for a node that is down; nil to give it up. Waiting for as long as the copy took at
-    /// most doubles the time that is lost if the node stays away.
+    /// Returns how much longer to wait for a node that is down, or nil to give it up. Waiting for
+    /// as long as the copy took at most doubles the time that is lost if the node stays away.
     mutating func patience(
         copiedBytes: UInt64, copyTime: Nanoseconds, hasAlternative: Bool, now: Instant
     ) -> Nanoseconds? {

@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Turns a planned replacement into a `ReplicaReplacement`, at once or as a proposal that an operator
-/// applies later. A proposal takes no spare and no replica ID.
+/// Turns a planned replacement into a `ReplicaReplacement`, at once or as a proposal that an
+/// operator applies later. A proposal reserves no spare and no replica ID.
 enum ReplacementAdmission {
     static func start(
         _ plan: Replacement, origin: String = OperationRecord.operatorOrigin,

@@ -39,7 +39,7 @@ struct ReplacementChanges {
 
     // MARK: Stopping before the swap
 
-    /// The record is already marked as cancelled.
+    /// Cancels the operation on an operator's request. Its record is already marked as cancelled.
     func cancel(in cluster: some ClusterState) -> [OperationAction] {
         switch record.step {
         case .proposed: return [.end(record, as: .cancelled, "the proposal was withdrawn")]
@@ -163,7 +163,7 @@ struct ReplacementChanges {
             reason: "operation \(record.id): \(reason)")
     }
 
-    /// The new replica's node becomes a spare again, unless it holds or expects other replicas.
+    /// Returns the new replica's node as a spare again, if it was one and neither holds nor expects other replicas.
     private func returnedSpare(in cluster: some ClusterState) -> [Node] {
         let isUsed = cluster.operations.open.contains {
             $0.record.id != record.id && $0.record.kind.bringsReplica && !$0.isProposed

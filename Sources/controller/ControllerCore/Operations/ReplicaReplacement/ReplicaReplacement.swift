@@ -23,7 +23,8 @@ struct ReplicaReplacement: OperationMachine {
         /// The group removes the learner, after a cancellation or because the learner's node failed.
         case removeLearner
 
-        /// A swap cannot be undone and repairs wait for it, so neither it nor a rollback can be paused.
+        /// Whether the step can be paused or abandoned. A swap cannot be undone and repairs wait
+        /// for it, so neither it nor a rollback can.
         var isInterruptible: Bool { self != .swapVoters && self != .removeLearner }
 
         var mayBeCopying: Bool { self == .addLearner || self == .catchUp }
@@ -159,7 +160,8 @@ struct ReplicaReplacement: OperationMachine {
         return operation.mayHaveSent ? [create] : [.note(""), create]
     }
 
-    /// Each disk receives one new replica at a time, and the cluster `replacements.max`. Older operations go first.
+    /// Returns why the new replica must wait. Each disk receives one new replica at a time, and the
+    /// cluster `replacements.max`. Older operations go first.
     private static func obstacleToCreation(
         _ record: OperationRecord, _ cluster: some ReplacementCluster, _ now: Instant
     ) -> String? {

@@ -18,7 +18,7 @@ struct HandoverCheck: Sendable {
     private var startedAt: Instant?
     private var ready: Set<NodeID> = []
     private var refused: Set<NodeID> = []
-    /// When the requests without a response were sent. For look-up only.
+    /// When the requests without a response were sent. Its iteration order is never used.
     private var askedAt: [NodeID: Instant] = [:]
     private var lastError: String?
 

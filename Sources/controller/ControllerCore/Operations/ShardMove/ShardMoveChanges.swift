@@ -19,10 +19,10 @@ struct ShardMoveChanges {
 
     var shardInTarget: Shard { shard(in: work.target, at: shard.epoch.next()) }
 
-    /// This skips the epoch that the target has declined.
+    /// The shard as the source serves it after an abort. Its epoch skips the one that the target has declined.
     var shardBackInSource: Shard { shard(in: work.source, at: shard.epoch.next().next()) }
 
-    /// The original move, for a reversal that came too late.
+    /// The changes of the original move, for use when a reversal came too late.
     var withoutReversal: ShardMoveChanges {
         var original = self
         original.work = work.exchangingGroups(isReversal: false)
@@ -45,7 +45,7 @@ struct ShardMoveChanges {
         return .log(text, event, group: work.target, shard: shard.id)
     }
 
-    /// An empty `outcome` keeps that of the previous step.
+    /// Continues with another stored step. An empty `outcome` keeps that of the previous step.
     func advance(to step: OperationRecord.Step, _ outcome: String = "", copiedBytes: UInt64? = nil)
         -> OperationAction
     {
@@ -56,7 +56,8 @@ struct ShardMoveChanges {
         return .advance(OperationChange(record: next))
     }
 
-    /// The move stays paused until an operator decides, and the source keeps its records.
+    /// Pauses the move because the target's replicas differ. It waits for an operator, and the
+    /// source keeps its records.
     func pause(mismatch: String) -> [OperationAction] {
         var next = record
         next.isPaused = true

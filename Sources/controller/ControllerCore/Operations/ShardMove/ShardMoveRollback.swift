@@ -62,10 +62,10 @@ struct ShardMoveRollback {
         ]
     }
 
-    /// The abort goes on, but no copy follows it.
+    /// Cancels an operation whose handover is already being aborted, so that no copy follows.
     func cancelAbandonedHandover() -> [OperationAction] { [.store(declining(outcome: ""))] }
 
-    /// Lets a copy wait for its turn, once the source serves `shard` again.
+    /// Requeues a failed handover as a copy, once the source serves `shard` again.
     func restartAsCopy(storing shard: Shard) -> [OperationAction] {
         var change = OperationChange(record: record, shards: [shard])
         change.record.step = .forming
@@ -95,7 +95,7 @@ struct ShardMoveRollback {
 
     // MARK: Texts
 
-    /// A cancellation does not undo the split that preceded the move, and its outcome says so.
+    /// Returns a remark for the outcome if a split preceded the move, because a cancellation does not undo it.
     func remainingSplit(in cluster: some ShardLookup) -> String {
         work.cut != nil && cluster.shard(work.upper) != nil
             ? "; the split remains: shard \(work.upper) has the upper keys" : ""

@@ -56,7 +56,8 @@ struct ShardMoveVerification: Sendable {
         }
     }
 
-    /// A paused verification restarts on resume: to continue, it would have to hold engine views throughout the pause.
+    /// Cancels the digests of a paused verification, which restarts on resume. To continue, it
+    /// would have to hold engine views throughout the pause.
     private mutating func cancelDigests(
         _ changes: ShardMoveChanges, in cluster: some ShardMoveCluster
     ) -> [OperationAction] {
@@ -69,7 +70,8 @@ struct ShardMoveVerification: Sendable {
         return [.holdAllReplicas(changes.shard.id, in: changes.work.target), .discardCommands]
     }
 
-    /// The move pauses as soon as two replicas differ. The digests that arrive later show which is wrong.
+    /// Adds digests that arrived after a mismatch to the outcome. The move pauses as soon as two
+    /// replicas differ, and the later digests show which one is wrong.
     private func addLateDigests(_ changes: ShardMoveChanges, in cluster: some ShardMoveCluster)
         -> [OperationAction]
     {

@@ -4,7 +4,7 @@ import ShardCore
 /// The start of a drill, which proves that a table could be restored. The replicas of each live shard digest it at one
 /// log position, and the backup must have the same records for that time. Clients may change the table meanwhile.
 enum RestoreDrill {
-    /// A replica computes only a few digests at a time.
+    /// The limit on concurrent digests, of which a replica computes only a few at a time.
     private static let digests = RestoreProgress.Limit(perGroup: 4, total: 64)
 
     /// Returns the named table, or without a name the one whose last drill was longest ago.

@@ -63,7 +63,7 @@ struct RestorePlacement {
         return ids.reduce(UInt64(0)) { $0 + planned[$1, default: 0] }
     }
 
-    /// What open restores will add to the reported size of each group. For look-up only.
+    /// What open restores will add to the reported size of each group. Its iteration order is never used.
     private func incomingRestoreBytes() -> [GroupID: UInt64] {
         var incoming: [GroupID: UInt64] = [:]
         let works = operations.open.compactMap { $0.record.restore }

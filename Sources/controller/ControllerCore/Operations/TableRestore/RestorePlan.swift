@@ -94,7 +94,8 @@ struct RestorePlan {
         throw DatabaseError(.tableExists, "table \(wanted.name) already exists: \(remedy)")
     }
 
-    /// IDs only increase, but no client has seen one that belonged to an aborted restore or to a drill.
+    /// Whether a restored table may use this ID. IDs normally only increase, but no client has seen
+    /// one that belonged to an aborted restore or to a drill.
     private static func isFree(_ id: TableID, in cluster: some TableRestoreCluster) -> Bool {
         guard !cluster.tables.has(id) else { return false }
         let attempts = cluster.operations.elements.map(\.record).filter { $0.restore?.table == id }
@@ -104,7 +105,7 @@ struct RestorePlan {
 }
 
 extension OperationRecord {
-    /// Whether it has ended with a table that clients could use.
+    /// Whether the operation has ended with a table that clients could use.
     fileprivate var hasRestoredTable: Bool {
         kind == .restoreTable && (step == .done || restore?.damage.findings.isEmpty == false)
     }

@@ -21,7 +21,7 @@ struct RestoreProgress: Sendable {
         var phase: Phase
         /// When the phase began.
         var since = Instant.origin
-        /// This is `origin` until the phase has sent its command.
+        /// When to send the phase's command again. It is `origin` until the command was first sent.
         var sendAgainAt = Instant.origin
         var isConfirmed = false
         /// Only digests of this epoch above this log index count.
@@ -43,7 +43,7 @@ struct RestoreProgress: Sendable {
         var total: Int
     }
 
-    /// The next part is last.
+    /// The parts that have not begun, in reverse order.
     var waiting: [Part]
     private(set) var underWay = SortedRecords<ShardID, Part>()
     /// What a drill has found in the live shards, with the epochs that they had then.
@@ -82,14 +82,14 @@ struct RestoreProgress: Sendable {
 
     var isDone: Bool { waiting.isEmpty && underWay.isEmpty }
 
-    /// This is about when the last copy ended, or nil while a shard is still to be copied.
+    /// About when the last shard's copy ended, or nil while a shard is still to be copied.
     var copiedAt: Instant? {
         let isCopied = parts.allSatisfy { $0.phase == .verifying || $0.phase == .finishing }
         return waiting.isEmpty && isCopied ? parts.map(\.since).max() : nil
     }
 
-    /// How much of `total` takes time to verify beyond the measured rate. Once a shard is finished, that rate includes
-    /// the verifications between copies, and only the last ones remain.
+    /// Returns how many of the `total` bytes add verification time to the estimate. Once a shard is finished,
+    /// the measured rate includes the verifications between copies, and only the last ones remain.
     func bytesToVerify(of total: UInt64) -> UInt64 {
         guard bytes > 0 else { return total }
         return (total - min(total, bytes)).share(

@@ -79,7 +79,8 @@ struct ShardRestore {
         return .inProgress
     }
 
-    /// A quorum table has no leader, so one owner reads the records and stores them on all live owners.
+    /// Advances a shard of a quorum table. It has no leader, so one owner reads the records and
+    /// stores them on all live owners.
     private mutating func advanceQuorumShard(
         _ progress: inout RestoreProgress, in cluster: some TableRestoreCluster
     ) -> State {

@@ -15,18 +15,19 @@ struct TableRestore: OperationMachine {
         case restoreShards
         /// The table claims its name and appears in the map.
         case publishTable
-        /// Restored records bypass the change log, so the backup lacks the table until it has its pages.
+        /// The operation waits until the new table is backed up. Restored records bypass the change
+        /// log, so nodes must upload them first.
         case awaitBackup
         /// After a failure or a cancellation, the groups promise to refuse commands that are still in flight.
         case declineShards
     }
 
     private static let copies = RestoreProgress.Limit(perGroup: 2, total: 16)
-    /// Declining a shard costs almost nothing.
+    /// The limit on concurrent declines. It is high, because declining a shard costs almost nothing.
     private static let declines = RestoreProgress.Limit(perGroup: 256, total: 256)
 
     let step: Step
-    /// This is nil until the step has listed its shards, and in steps that work on none.
+    /// The state of the step's shards. It is nil until the step has listed them, and in steps that work on none.
     private(set) var progress: RestoreProgress?
 
     /// Starts or resumes a stored step. Fails if that step is not part of a restore.
@@ -312,7 +313,8 @@ struct TableRestore: OperationMachine {
 }
 
 extension RestoreRecord {
-    /// How an operation ends that has restored all records. Its table stays even if it fails for damaged collections.
+    /// The final step of an operation that has restored all records. It fails if collections are
+    /// damaged, but its table stays.
     fileprivate var lastStep: OperationRecord.Step { damage.findings.isEmpty ? .done : .failed }
 
     fileprivate var damageRemark: String {

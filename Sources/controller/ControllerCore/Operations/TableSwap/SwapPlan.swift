@@ -68,8 +68,8 @@ public struct SwapPlan: Sendable {
         return try cluster.activeTable(named: name)
     }
 
-    /// Clients of both tables wait for the slowest group, so a swap that cannot finish must not
-    /// begin.
+    /// Throws if the shard's group could not take part now. Clients of both tables wait for the
+    /// slowest group, so a swap that cannot finish must not begin.
     private static func checkAvailable(_ shard: Shard, in cluster: Controller) throws(DatabaseError)
     {
         let group = try cluster.find(group: shard.group)

@@ -17,7 +17,8 @@ struct TableSwap: OperationMachine {
         case rollBack
     }
 
-    /// This is below the routers' default request timeout, so that an abort fails no request to a healthy group.
+    /// How long fencing may take before the swap is aborted. It is below the routers' default
+    /// request timeout, so that an abort fails no request to a healthy group.
     static let timeout = Nanoseconds.seconds(4)
     private static let repeatInterval = Nanoseconds.milliseconds(250)
 
@@ -228,7 +229,8 @@ struct TableSwap: OperationMachine {
 }
 
 extension OperationStatus {
-    /// An aborted swap that only waits for a group must not prevent dropping the tables of a lost group.
+    /// Whether the operation is an aborted swap that only waits for a group. It must not prevent
+    /// dropping the tables of a lost group.
     var permitsDrop: Bool {
         (machine as? TableSwap).map { $0.step == .rollBack && $0.hasStarted } ?? false
     }

@@ -7,27 +7,29 @@ struct VerifiedShard {
         var id: ReplicaID
         var node: NodeID
         var nodeName: String
-        /// This identifies the node's process, whose digests end with it.
+        /// Identifies the node's process. A restart discards the digests in progress.
         var incarnation: UInt64
     }
 
     var shard: Shard
     var tableName: String
-    /// These replicas run and have all their records.
+    /// The replicas that run and have all their records.
     var liveReplicas: [Replica]
-    /// This includes the replicas that are not live.
+    /// The number of replicas, including those that are not live.
     var replicaCount: Int
-    /// Nil unless it is serving.
+    /// The node of the group's leader, or nil unless that leader is serving.
     var leader: NodeID?
-    /// No digest that is requested now has an index at or below this one.
+    /// The leader's applied index. Any digest that is requested now has a higher index.
     var appliedIndex: LogIndex
-    /// The latest of each replica, in the shard's present group and epoch.
+    /// The latest digest of each replica, in the shard's current group and epoch.
     var digests: [ShardDigest]
-    /// An operation that changes the shard or needs digests of it. A replica makes only one at a time.
+    /// Another operation that changes the shard or needs digests of it. A replica computes only one
+    /// digest of a shard at a time.
     var competitor: OperationID?
     /// How long to wait for the digests of the first request.
     var patience: Nanoseconds
-    /// Other tables may be partial copies of a database, whose records no command reads as collections.
+    /// Whether the table holds a Redis database, so that its collections are checked. Other tables
+    /// may be partial copies of one.
     var isOfDatabase = true
 }
 
@@ -70,7 +72,7 @@ struct TableVerification: OperationMachine {
         case finished(VerificationRecord.ShardResult)
     }
 
-    /// Shards are verified out of order only within this many, whose results wait in memory.
+    /// Only this many shards at the front of the queue are verified out of order. Their results wait in memory.
     private static let windowShards = 64
     private static let confirmationTimeout = Nanoseconds.seconds(2)
     private static let storeInterval = Nanoseconds.seconds(2)
@@ -82,7 +84,8 @@ struct TableVerification: OperationMachine {
     private var queue: ArraySlice<ShardID>?
     private var attempts = SortedRecords<ShardID, Attempt>()
     private var results: [ShardID: VerificationRecord.ShardResult] = [:]
-    /// A new request ends the digests in progress, so each timeout of a shard doubles its next wait.
+    /// The number of timeouts of each shard. A new request cancels the digests in progress, so each
+    /// timeout doubles the next wait.
     private var timeouts: [ShardID: UInt64] = [:]
     private var storedShardCount: UInt64
     /// When the record was last stored, or else when this controller first ran the operation.
@@ -120,7 +123,7 @@ struct TableVerification: OperationMachine {
         return actions + [.note(note)]
     }
 
-    /// A refused command is repeated after its timeout.
+    /// Records that a leader accepted a request. A refused request is repeated after its timeout.
     mutating func commandEnded(
         _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
         _ operation: OperationSnapshot, in cluster: some VerifiedCluster, now: Instant
@@ -180,7 +183,8 @@ struct TableVerification: OperationMachine {
         return actions
     }
 
-    /// Stops the replicas for a pause or the end. They would otherwise keep reading, and hold their views of the engines.
+    /// Cancels the digests in progress when the operation pauses or ends. The replicas would
+    /// otherwise keep reading, and hold their views of the engines.
     mutating func suspend(in cluster: some VerifiedCluster) -> [OperationAction] {
         defer { (attempts, note) = (SortedRecords(), "") }
         return attempts.elements.flatMap { attempt -> [OperationAction] in
@@ -226,7 +230,7 @@ struct TableVerification: OperationMachine {
         results = results.filter { window.contains($0.key) }
     }
 
-    /// Each node reads one shard at a time.
+    /// Requests digests of the next shards, such that each node reads one shard at a time.
     private mutating func beginAttempts(
         in cluster: some VerifiedCluster, notes: inout [ShardID: String], now: Instant
     ) -> [OperationAction] {
@@ -284,7 +288,7 @@ struct TableVerification: OperationMachine {
                 : "reading on \(missing.map(\.nodeName).joined(separator: ", "))")
     }
 
-    /// `digests`: of one log position. Nil unless a majority of the group's replicas has one.
+    /// Compares digests of one log position. Returns nil unless a majority of the group's replicas has one.
     private static func compare(_ digests: [ShardDigest], of current: VerifiedShard)
         -> VerificationRecord.ShardResult?
     {

@@ -4,13 +4,14 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Valid for one evaluation.
+/// Presents the cluster to the balancer's planner. It is valid for one evaluation.
 struct BalanceInput {
     let cluster: any ClusterView
     private let scope: CopyScope
     private let host: SharedHost
     let holds: ShardHolds
-    /// For `kvctl cluster rebalance`, in place of waiting times and holds.
+    /// The limits of a running `kvctl cluster rebalance`, which replace the waiting times and
+    /// holds. It is nil for automatic balancing.
     let requested: RebalanceLimits?
 
     init(
@@ -231,7 +232,8 @@ extension BalanceInput: ShardSource {
         }
     }
 
-    /// Nodes of format versions 2 to 5 serve transactions without reporting them.
+    /// Returns an obstacle if the group's leader supports only format versions 2 to 5, because it
+    /// then serves transactions without reporting them.
     private func outdatedLeader(of group: GroupID) -> Obstacle? {
         guard let leader = cluster.serving(group),
             let formatVersions = cluster.nodes[leader]?.formatVersions,
@@ -255,7 +257,7 @@ extension BalanceInput: ShardSource {
 }
 
 extension ClusterView {
-    /// As last reported.
+    /// Returns the shard's load as last reported.
     func load(of shard: ShardID) -> Load {
         loads.shards[shard].map { Load($0.cost, requests: $0.operations) } ?? .zero
     }

@@ -7,7 +7,7 @@ import ShardCore
 struct BalanceRule: Rule {
     /// A new controller needs this long to know the load.
     private static let warmUp = Nanoseconds.seconds(30)
-    /// A proposal is withdrawn at this imbalance, which is below the one that starts a round.
+    /// A proposal is withdrawn at this imbalance, in thousandths. It is below the one that starts a round.
     private static let evenImbalance = 1_050
 
     /// A step for the cost goal that waits for `kvctl ops apply`.
@@ -39,11 +39,12 @@ struct BalanceRule: Rule {
     private var host = SharedHost()
     /// The nodes that the open round has relieved so far.
     private var relieved: [NodeID] = []
-    /// The last round whose prediction is logged.
+    /// The check ID of the last round whose prediction was logged.
     private var announced: UInt64?
     private var proposed = SortedRecords<GroupID, Proposed>()
 
-    /// Load within an explicit `split.rate` is no overload. Groups above it are reported as hot.
+    /// The overloaded nodes to report. Load within an explicit `split.rate` is no overload, and
+    /// groups above it are reported as hot instead.
     var overloads: [Overload] {
         balancer.overloads.filter {
             $0.obstacle == .allNodesBusy
@@ -80,7 +81,7 @@ struct BalanceRule: Rule {
         guard isDue(cluster) else { return [] }
         var proposals = evaluatedAt == nil ? takeOver(cluster) : []
         (evaluatedAt, hasStepEnded) = (cluster.now, false)
-        // A round keeps the means that its prediction counted on.
+        // An open round keeps the scope that its prediction assumed.
         scope = relieved.isEmpty ? CopyScope(cluster) : max(scope, CopyScope(cluster))
         host.observe(cluster)
         let input = BalanceInput(cluster, scope: scope, host: host, changes: balancer.changes)

@@ -5,7 +5,8 @@ import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// `target` says where a shard goes, if not to the step's destination. `known` saves collecting the places again.
+    /// Turns a step of the planner into an executable plan. `target` overrides the step's
+    /// destination for a shard. `known` avoids building the `ReplicaPlacer` again.
     func plan(_ step: GoalStep, to target: MoveTarget? = nil, among known: ReplicaPlacer? = nil)
         throws(DatabaseError) -> RebalanceStep
     {
@@ -72,7 +73,8 @@ extension ClusterView {
         return .shard(planned, reason: reason)
     }
 
-    /// Requests alone say nothing about a few expensive ones, such as scripts.
+    /// Describes the share of its node's load that a step moves. A request count alone would hide a
+    /// few expensive requests, such as scripts.
     private func describeShift(of step: GoalStep) -> String {
         let whole = max(1, step.load.leader, step.relieved?.cost ?? 0)
         let requests = Controller.counted(UInt64(clamping: step.load.requests))
@@ -87,7 +89,7 @@ extension ClusterView {
 }
 
 extension GoalStep {
-    /// Nil if no shard moves.
+    /// Where the step moves a shard, or nil if it moves none.
     var target: MoveTarget? {
         switch action {
         case .moveShard(_, let destination), .splitAndMove(_, _, _, let destination):

@@ -23,7 +23,8 @@ extension ClusterView {
         return least
     }
 
-    /// The largest copy that fits; nil if none does. A step's plan also accounts for the copies under way.
+    /// Returns the size of the largest copy that fits the disk, or nil if none does. Copies in
+    /// progress are accounted for later, in the step's plan.
     func spaceForCopy(on disk: DiskReport) -> Int? {
         let reserve = disk.totalBytes / 100 * runtime[.disksReserved]
         guard disk.state == .healthy,
@@ -35,8 +36,9 @@ extension ClusterView {
                 ReplicaPlacer.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
     }
 
-    /// Unlike `successors`, this ignores entries in flight. Otherwise the answer would change with every heartbeat, and
-    /// the balancer would copy data where a leader transfer suffices.
+    /// Whether the follower at this index could become leader. Unlike `successors`, this ignores
+    /// entries in flight. Otherwise the result would change with every heartbeat, and the balancer
+    /// would copy data where a leader transfer suffices.
     func canTakeOver(_ index: Int, in group: GroupStatus) -> Bool {
         isGood(index, in: group)
             && nodes[group.leader.node]?.hears(group.record.placements[index].replica) == true

@@ -4,9 +4,9 @@ import KVBase
 import ShardCore
 
 enum CopyScope: Comparable, Sendable {
-    /// Every node leads at most half of `split.rate`.
+    /// No data is copied, because every node leads at most half of `split.rate`.
     case nothing
-    /// Every node is within `split.rate`: whole shards move between existing groups.
+    /// Only whole shards move between existing groups, because every node is within `split.rate`.
     case wholeShards
     case everything
 

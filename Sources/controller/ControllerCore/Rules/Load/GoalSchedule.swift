@@ -7,7 +7,7 @@ import ShardCore
 struct GoalSchedule: Sendable {
     private static let copyInterval = Nanoseconds.seconds(10)
     private static let spaceInterval = Nanoseconds.seconds(5)
-    /// Choosing a shard by size scans all shards, so it is done rarely.
+    /// The time between searches for a shard to move by size. Each scans all shards, so it is long.
     private static let bytesInterval = Nanoseconds.seconds(600)
 
     // Both for look-up only.
@@ -16,7 +16,8 @@ struct GoalSchedule: Sendable {
     /// When an operator last moved a leader or a replica. More may follow.
     private var arrangedAt = Instant.origin
     private var areLeadersEven = false
-    /// Each step makes the disk space map outdated, so each map gets only one search.
+    /// Whether the latest disk space report has not been searched yet. Each step makes a report
+    /// outdated, so it gets only one search.
     private var isSpaceSearchDue = false
 
     /// Whether the goals must be evaluated even if the cluster is idle.

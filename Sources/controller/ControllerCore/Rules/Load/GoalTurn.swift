@@ -11,7 +11,7 @@ struct GoalTurn {
 
     private(set) var step: (wanted: GoalStep, planned: RebalanceStep)?
     private(set) var impasses: [Impasse] = []
-    /// A move for bytes whose plan was refused.
+    /// The shard of a move by size whose plan was refused, with the reason.
     private(set) var refusal: (shard: ShardID, text: String)?
 
     init(_ goal: GoalName, of planner: Planner, _ input: BalanceInput) {
@@ -43,7 +43,8 @@ struct GoalTurn {
         }
     }
 
-    /// The planner does not know the zones and hosts of spares.
+    /// Whether the move makes the group share more zones or hosts. The planner cannot check this,
+    /// because it does not know the locations of spares.
     private mutating func sharesMoreDomains(_ plan: Replacement) -> Bool {
         let others = (cluster.groups[plan.group]?.record.placements ?? []).map(\.node)
             .filter { $0 != plan.old.node }
@@ -51,8 +52,9 @@ struct GoalTurn {
             > placer.neighbours(of: plan.old.node, among: others)
     }
 
-    /// While a zone is drained, each group has its majority in another. Moving some majorities would make two zones
-    /// critical in place of one. A cluster with too few zones has no other way to even out.
+    /// Whether the move would give a further zone or host the majority of a group, although that is
+    /// avoidable. While a zone is drained, each group has its majority in another, and moving some
+    /// of those would make two zones critical instead of one.
     private func endangersAnotherDomain(_ plan: Replacement) -> Bool {
         guard cluster.nodes[plan.old.node]?.weight != 0, let group = cluster.groups[plan.group]
         else {

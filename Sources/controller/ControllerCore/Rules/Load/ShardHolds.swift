@@ -11,7 +11,7 @@ struct ShardHolds {
     /// The operations that an operator stopped. Neither rule may repeat those of the other.
     let stops: [OperationRecord]
 
-    /// `changes` end the cooldowns that follow automatic operations.
+    /// The cooldown after an automatic operation ends early if `changes` shows that the load has changed since.
     init(_ cluster: any ClusterView, changes: ChangeHistory = ChangeHistory()) {
         self.cluster = cluster
         self.changes = changes

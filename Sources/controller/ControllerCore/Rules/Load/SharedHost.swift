@@ -4,11 +4,11 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Holds shards back when nodes share a host, where another group shrinks write batches and adds no
-/// CPUs. A move then helps only a node that is limited by its request thread. Host utilization is
-/// no guide, since it includes other programs.
+/// Keeps write-heavy shards together when all nodes share a host, where another group shrinks write
+/// batches and adds no CPUs. A move then helps only a node that is limited by its request thread.
+/// Host utilization is no guide, since it includes other programs.
 struct SharedHost: Sendable {
-    /// How long a limit is remembered, so that further steps follow the one that relieves it.
+    /// How long a saturated node is remembered, so that further steps can follow the one that relieves it.
     private static let memory = Nanoseconds.seconds(60)
 
     private var saturatedUntil = Instant.origin

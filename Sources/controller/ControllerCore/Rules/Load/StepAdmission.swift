@@ -7,7 +7,8 @@ struct StepAdmission {
     /// The placement candidates, counting the copies admitted so far. Nil before the first.
     private var placer: ReplicaPlacer?
 
-    /// Reserves room for the step's copy. Only relief for a busy node may copy while an outage stops repair.
+    /// Reserves space for the step's copy, or throws if it must wait. Only relief for a busy node
+    /// may copy while a mass failure pauses repair.
     mutating func admit(_ step: RebalanceStep, isRelief: Bool, in cluster: any ClusterView)
         throws(DatabaseError)
     {

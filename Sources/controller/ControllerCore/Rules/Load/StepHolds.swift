@@ -14,7 +14,7 @@ struct StepHolds {
 
     init(_ input: BalanceInput) { self.input = input }
 
-    /// What keeps the step from being planned at all, or nil.
+    /// Returns the response to a step that must not be planned now, or nil if it may be.
     mutating func hold(on step: GoalStep) -> StepResponse? {
         guard let group = cluster.groups[step.group] else { return .held }
         let (id, isRequested) = (step.group, input.requested != nil)
@@ -42,7 +42,7 @@ struct StepHolds {
                 !fixedLeaders.contains(id) && !isRestless
                 && cluster.successors(in: group).contains { $0.node == to }
             return isReady ? nil : .blocked("\(cluster.name(to)) cannot take over group \(id) yet")
-        // Below that level, moves go through the log, which needs space on the disk that they relieve.
+        // Below that format version, moves go through the log, which needs space on the disk that they relieve.
         case (.space, _) where cluster.formatVersion < .bulkTransfers: return .skip
         case (.space, .splitAndMove) where cluster.mode(of: .largeShard) == .off: return .skip
         case (.space, _) where !step.isUrgent:
@@ -54,7 +54,8 @@ struct StepHolds {
         }
     }
 
-    /// An urgent step for space runs beside other operations, but leaves slots for repair.
+    /// Whether a step for disk space may start now. An urgent one runs beside other operations, but
+    /// leaves slots for repair.
     private func hasTurn(_ step: GoalStep) -> Bool {
         guard step.isUrgent else { return cluster.isFreeToRebalance }
         guard !cluster.isProposed(.rebalance, where: { $0.group == step.group }) else {

@@ -5,9 +5,9 @@ import KVBase
 import SecurityCore
 
 extension Security {
-    /// `isKnown` means that a node or controller of this name is a cluster member. Throws
-    /// `.unauthenticated` without proof of identity, `.refused` if the requester is not entitled,
-    /// and `.unavailable` if a retry may succeed.
+    /// Checks a certificate request and records the certificate. `isKnown` means that a node or controller of
+    /// this name is a cluster member. Throws `.unauthenticated` without proof of identity, `.refused` if the
+    /// requester is not entitled, and `.unavailable` if a retry may succeed.
     mutating func admit(
         _ request: CertificateRequest, isKnown: Bool, at clock: UInt64
     ) throws(DatabaseError) -> CertificateGrant {
@@ -130,7 +130,8 @@ extension Security {
         set(grant)
     }
 
-    /// Restored metadata may predate the holder, in which case the certificate alone is accepted.
+    /// Throws unless the requester may renew its certificate. Restored metadata may predate the
+    /// holder, in which case the certificate alone is accepted.
     private func checkRenewal(
         _ request: CertificateRequest, _ holder: CertificateHolder?, _ issuedAt: UInt64?
     ) throws(DatabaseError) {

@@ -64,7 +64,8 @@ extension Security {
         }
     }
 
-    /// The checks that a dry run shares with the request. It lists the other obstacles instead of failing.
+    /// Throws if a request to require authentication is invalid. A dry run shares these checks, and
+    /// lists the other obstacles instead of failing.
     public func validateRequire(_ members: [SecurityMember], without names: [String])
         throws(DatabaseError)
     {
@@ -156,7 +157,8 @@ extension Security {
         revoke(identity, through: through)
     }
 
-    /// Keeps their original times, so certificates issued since stay valid.
+    /// Adopts the revocations of a lost cluster with their original times, so that certificates
+    /// issued since stay valid.
     private mutating func inherit(_ revocations: [Revocation]) throws(DatabaseError) {
         var next = self
         for revocation in revocations {
@@ -178,7 +180,7 @@ extension Security {
         self = next
     }
 
-    /// A deleted or disabled user loses access at once, even with a certificate.
+    /// Revokes the certificates of a deleted user, who must lose access at once.
     private mutating func revokeUser(_ name: String, at clock: UInt64) {
         let identity = Identity(.user, name)
         guard var holder = certificate(of: identity), holder.isValid(at: clock) else { return }

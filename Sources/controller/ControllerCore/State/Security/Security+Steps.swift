@@ -30,7 +30,8 @@ extension Security {
         return state.dialsSecurely && member.isPlain ? "does not connect over TLS yet" : nil
     }
 
-    /// A controller with the root secret signs its own certificate, and never renews its first one.
+    /// Returns the certificates that a CA rotation must replace. It omits controllers with the root
+    /// secret, which sign their own and never renew their first one.
     public func certificates(inUseBy members: [SecurityMember]) -> [CertificateHolder] {
         let signers = members.filter {
             $0.identity.kind == .controller && $0.isUp && $0.hasRootSecret

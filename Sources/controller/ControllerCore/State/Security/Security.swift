@@ -24,7 +24,7 @@ public struct Security: Sendable {
     private static let unstoredMax: UInt64 = 2
 
     public private(set) var state = SecurityState()
-    /// By the token's number, and by identity. For look-up only.
+    /// The join tokens by number, and the certificate holders by identity. Its iteration order is never used.
     private var grants: [UInt64: JoinGrant] = [:]
     private var holders: [Identity: CertificateHolder] = [:]
 
@@ -75,8 +75,8 @@ public struct Security: Sendable {
 
     // MARK: Changing
 
-    /// Throws `.tooLarge`, and changes nothing, if the state would not fit its record. Shrinking is
-    /// always allowed, because revocations may have taken it over the limit.
+    /// Changes the state. Throws `.tooLarge`, and changes nothing, if it would not fit its record.
+    /// Shrinking is always allowed, because revocations may have taken it over the limit.
     mutating func change(
         _ body: (inout SecurityState) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {

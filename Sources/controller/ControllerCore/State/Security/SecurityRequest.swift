@@ -6,12 +6,12 @@ import SecurityCore
 /// A certificate request. The shell has already checked keys, hashes and passwords.
 public struct CertificateRequest: Hashable, Sendable {
     public enum Credential: Hashable, Sendable {
-        /// SHA-256 of the token's secret.
+        /// A join token, identified by its number and the SHA-256 of its secret.
         case token(number: UInt64, secretHash: Bytes)
         /// The password matches this one of the user's verifiers.
         case password(verifier: Bytes)
-        /// `issuedAt` is from a valid certificate of this cluster for the same key, if one was
-        /// shown.
+        /// Renews a certificate. `issuedAt` is from a valid certificate of this cluster for the
+        /// same key, if one was presented.
         case renewal(issuedAt: UInt64?)
         case membership
     }
@@ -20,7 +20,7 @@ public struct CertificateRequest: Hashable, Sendable {
     /// SHA-256 of the requester's public key.
     public var key: Bytes
     public var proof: Credential
-    /// A daemon of this name is connected from the same machine.
+    /// Whether a daemon of this name is connected from the requester's machine.
     public var isPresent: Bool
     /// The address from which the request came.
     public var address: String
@@ -41,9 +41,9 @@ public struct CertificateGrant: Hashable, Sendable {
     public var identity: Identity
     /// The number of the signing CA.
     public var authority: UInt32
-    /// For the serial number (`CertificateSerial`).
+    /// The issue time in milliseconds since 1970, for the serial number (`CertificateSerial`).
     public var issuedAt: UInt64
-    /// In seconds since 1970.
+    /// The certificate's validity period, in seconds since 1970.
     public var validity: ClosedRange<Int64>
 }
 
@@ -60,9 +60,9 @@ public enum SecurityRequest: Hashable, Sendable {
     case withdraw(UInt64)
     /// Revokes all certificates of the identity.
     case revoke(Identity)
-    /// The revocations of a lost cluster, whose CA this one may share.
+    /// Adopts the revocations of a lost cluster, whose CA this one may share.
     case inherit([Revocation])
-    /// Rotates to this CA. `lost`: the numbers of CAs whose keys are lost.
+    /// Starts a rotation to this CA. `lost` has the numbers of the CAs whose keys are lost.
     case exchange(CertificateAuthority, lost: Set<UInt32> = [])
     /// Ends a CA rotation, so that the old CA's certificates are no longer trusted.
     case endExchange
@@ -86,7 +86,8 @@ public struct UserChange: Hashable, Sendable {
     public var isEnabled: Bool?
     /// Nil keeps the role, and `.some(nil)` removes it.
     public var role: OperatorRole??
-    /// Each replaces the rule with the same pattern. One without permissions deletes it.
+    /// Permission rules, each of which replaces the user's rule with the same pattern. One without
+    /// permissions deletes that rule.
     public var rules: [AccessRule]
     public var password: Password
 
@@ -108,11 +109,11 @@ public struct SecurityMember: Hashable, Sendable {
     public var isUp: Bool
     /// The number of the newest `SecurityState` that it has definitely adopted, or 0.
     public var taken: UInt64
-    /// Accepts TLS from other daemons. Trivially true of routers, which no daemon dials.
+    /// Whether the daemon accepts TLS from other daemons. This is always true of routers, to which no daemon connects.
     public var takesTLS: Bool
     /// Whether a controller can sign for all CAs.
     public var hasRootSecret: Bool
-    /// The connection is unauthenticated.
+    /// Whether the daemon's connection is unauthenticated.
     public var isPlain: Bool
     /// The presented certificate, if it differs from the recorded one: a holder of the root secret
     /// can sign its own.
