@@ -36,9 +36,7 @@ extension MetadataRecovery {
         for former in former {
             transaction.put(StoreKey.former(former.operation)) { former.encode(into: &$0) }
         }
-        for replica in retired.elements {
-            transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
-        }
+        for replica in retired.elements { transaction.put(replica) }
         transaction.changes += FormatUpgrade().changes(
             to: FormatUpgrade(formatVersion: formatVersion), version: request.version)
         if let security {

@@ -16,10 +16,7 @@ public struct AuditTrail: Sendable {
         var unreadable: String?
         for record in records {
             do throws(DatabaseError) {
-                entries.append(
-                    try ByteReader.decode(record.value) { (reader) throws(DatabaseError) in
-                        try AuditEntry(from: &reader)
-                    })
+                entries.append(try ByteReader.decode(record.value, AuditEntry.init(from:)))
             } catch {
                 unreadable = unreadable ?? "an audit record cannot be read: \(error.message)"
             }

@@ -66,8 +66,6 @@ extension ClusterState {
 
     /// Returns the last applied index that the group's leader reported.
     func leaderApplied(of id: GroupID) -> LogIndex {
-        guard let group = groups[id], let index = group.placementIndex(node: group.leader.node)
-        else { return .none }
-        return group.reports[index]?.applied ?? .none
+        groups[id]?.leaderReport?.applied ?? .none
     }
 }

@@ -39,9 +39,7 @@ struct OperationChange: Sendable {
         for table in swappedTables { transaction.put(table) }
         for shard in hidden { transaction.put(shard) }
         for group in newGroups { transaction.put(group) }
-        for replica in retired {
-            transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
-        }
+        for replica in retired { transaction.put(replica) }
         if let former {
             transaction.put(StoreKey.former(record.id)) { former.encode(into: &$0) }
         }

@@ -42,6 +42,15 @@ struct Location: Hashable, Sendable {
 }
 
 extension Location {
+    /// Returns the largest reduction of `overlap` that a replica here achieves by replacing one of `members`.
+    func overlapRemoved(among members: [Location]) -> Int {
+        members.indices.map { index in
+            var others = members
+            let old = others.remove(at: index)
+            return old.overlap(with: others) - overlap(with: others)
+        }.max() ?? 0
+    }
+
     /// Takes the host from the stored address, so that it is known for a node that is down, and to a new
     /// controller. A loopback address gives no host, because such a cluster has only one machine.
     init(of node: Node) {

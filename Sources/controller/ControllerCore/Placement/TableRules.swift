@@ -28,18 +28,14 @@ enum TableRules {
             }
         }
         if acks != .majority, formatVersion < .consistencyLevels {
-            return DatabaseError(
-                .refused,
-                "a table with writes at a consistency level other than majority needs format "
-                    + "version 4, but the cluster is at \(formatVersion.rawValue): see kvctl upgrade "
-                    + "status")
+            return DatabaseError.formatTooLow(
+                "a table with writes at a consistency level other than majority needs "
+                    + "format version 4", at: formatVersion)
         }
         let isKeyspace = name == Table.keyspace
         if isKeyspace, formatVersion < .loggedUpdates {
-            return DatabaseError(
-                .refused,
-                "Redis string keys (SET, GET) need cluster format version 2, but the cluster "
-                    + "is at \(formatVersion.rawValue): see kvctl upgrade status")
+            return DatabaseError.formatTooLow(
+                "Redis string keys (SET, GET) need cluster format version 2", at: formatVersion)
         }
         guard !isKeyspace || partitioning == .range else {
             return DatabaseError(
@@ -95,17 +91,13 @@ enum TableRules {
     }
 
     static func formatVersionTooLow(_ formatVersion: FormatVersion) -> DatabaseError {
-        DatabaseError(
-            .refused,
-            "quorum tables need format version 5, but the cluster is at \(formatVersion.rawValue): see "
-                + "kvctl upgrade status")
+        DatabaseError.formatTooLow(
+            "quorum tables need format version 5", at: formatVersion)
     }
 
     static func lacksDatabases(at formatVersion: FormatVersion) -> DatabaseError {
-        DatabaseError(
-            .refused,
-            "databases and FLUSHDB need format version 6, but the cluster is at \(formatVersion.rawValue): see "
-                + "kvctl upgrade status")
+        DatabaseError.formatTooLow(
+            "databases and FLUSHDB need format version 6", at: formatVersion)
     }
 
     static func isValid(_ name: String) -> Bool {

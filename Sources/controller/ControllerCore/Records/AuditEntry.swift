@@ -126,9 +126,7 @@ public struct AuditHead: Hashable, Sendable {
     public init(_ record: MetadataRecord?) throws(DatabaseError) {
         self.init()
         guard let record else { return }
-        self = try ByteReader.decode(record.value) { (reader) throws(DatabaseError) in
-            try AuditHead(from: &reader)
-        }
+        self = try ByteReader.decode(record.value, AuditHead.init(from:))
     }
 
     public func encode(into writer: inout ByteWriter) {

@@ -313,7 +313,7 @@ public struct RetiredReplica: Hashable, Sendable {
     /// releases it.
     var end: LogEnd?
 
-    public func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(replica)
         writer.write(node)

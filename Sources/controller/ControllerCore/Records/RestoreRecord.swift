@@ -128,9 +128,8 @@ public struct RestoreRecord: Hashable, Sendable {
         source = try reader.readString()
         table = try reader.read()
         bytes = try reader.readUInt64()
-        proofs = try reader.readList(elementBytesMin: ShardRestorePoint.encodedBytes) {
-            (reader) throws(DatabaseError) in try ShardRestorePoint(from: &reader)
-        }
+        proofs = try reader.readList(
+            elementBytesMin: ShardRestorePoint.encodedBytes, ShardRestorePoint.init(from:))
         guard !reader.isAtEnd else { return }
         location = try reader.readString()
         needsSecrets = try reader.readBool()

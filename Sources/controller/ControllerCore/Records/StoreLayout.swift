@@ -5,16 +5,13 @@
 // controller/acting    name of the holder; attached to its lease
 // controller/ids       next node, group, replica, table, shard id, 4 each
 // controller/restored  after a restore: the node id below which an unknown node may come back, 4;
-// the wall
-//                      clock of the restore in milliseconds since 1970, 8
+//                      the wall clock of the restore in milliseconds since 1970, 8
 // controller/home      where the metadata moved last: a `MetadataMove`, which the shell reads
-// node/ID group/ID table/ID shard/ID   the record; ID is 4 bytes, big-endian, so that keys sort by
-// id
+// node/ID group/ID table/ID shard/ID   the record; ID is 4 bytes, big-endian, so that keys sort by id
 // owners/ID            an `OwnerRecord`, by shard id: of quorum tables
 // controller/operations   next operation id 4
-// level                the finalized format version, a `FormatVersionMarker`; none at level 1. With
-// `setting/upgrade.since` and
-//                      `setting/upgrade.closing`: see `FormatUpgrade`
+// level                the finalized format version, a `FormatVersionMarker`; none at version 1.
+//                      For `setting/upgrade.since` and `setting/upgrade.closing`, see `FormatUpgrade`
 // operation/ID         an `OperationRecord`
 // retired/ID           a `RetiredReplica`, by replica id
 // former/ID            a `FormerShard`, by operation id
@@ -25,9 +22,8 @@
 // history/ID           a `ShardHistory`, by shard id
 // cold/ID              a `ColdBoundary`, by the upper shard's id
 // weight/ID            of node ID: 1 byte
-// maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes; with
-// `setting/clock.shown`, a
-//                      `ClockCheckpoint`
+// maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes
+// setting/clock.shown  a `ClockCheckpoint`, while a node is in maintenance
 // probation/ID         of node ID: a `Probation.Record`
 // stop/ID              of node ID: the wall clock at its clean shutdown, 8 bytes; see `StoredTimer`
 // zone-wait/ID         of node ID: likewise, when its repair was first postponed to avoid a zone majority
@@ -35,7 +31,7 @@
 // nomination/ID        of group ID: term 8, nominee 4
 // controller/audit     an `AuditHead`
 // audit/NUMBER         an `AuditEntry`; NUMBER is 8 bytes, big-endian
-// security             a `SecurityState`; none where nobody ever asked for security
+// security             a `SecurityState`; none if security was never enabled
 // token/NUMBER         a `JoinGrant`; NUMBER is 8 bytes, big-endian
 // identity/KIND/NAME   a `CertificateHolder`
 // api-token/NAME       an `APIToken`
@@ -96,7 +92,7 @@ public enum StoreKey {
     public static func nomination(_ id: GroupID) -> Bytes { key(nominationPrefix, id.rawValue) }
 
     public static func operation(_ id: OperationID) -> Bytes { key(operationPrefix, id.rawValue) }
-    public static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
+    static func retired(_ id: ReplicaID) -> Bytes { key(retiredPrefix, id.rawValue) }
     public static func former(_ id: OperationID) -> Bytes { key(formerPrefix, id.rawValue) }
     static func held(_ id: NodeID) -> Bytes { key(heldPrefix, id.rawValue) }
     public static func setting(_ name: String) -> Bytes { settingPrefix + Bytes(name.utf8) }
@@ -237,9 +233,7 @@ public struct GroupRecord: Hashable, Sendable {
         // Records of earlier versions lack the field, and describe groups with all their replicas.
         wanted = reader.isAtEnd ? UInt8(group.placements.count) : try reader.readUInt8()
         guard !group.isRaftGroup else { return }
-        others = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try Placement(from: &reader)
-        }
+        others = try reader.readList(elementBytesMin: 9, Placement.init(from:))
         guard members.count <= 8 else {
             throw DatabaseError(
                 .malformed, "corrupt group record: too many replicas (\(members.count))")
@@ -349,34 +343,20 @@ public struct DurableState {
         } else if key == StoreKey.activeController {
             activeController = (String(decoding: value, as: UTF8.self), record.modRevision)
         } else if key == StoreKey.ids {
-            ids = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try IDAllocators(from: &reader)
-            }
+            ids = try ByteReader.decode(value, IDAllocators.init(from:))
         } else if key == StoreKey.restored {
             (issuedBelow, restoredAt) = try ByteReader.decode(value) {
                 (reader) throws(DatabaseError) in
                 (try reader.read(), try reader.readUInt64())
             }
         } else if key.starts(with: StoreKey.nodePrefix) {
-            nodes.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try Node(from: &reader)
-                })
+            nodes.append(try ByteReader.decode(value, Node.init(from:)))
         } else if key.starts(with: StoreKey.groupPrefix) {
-            groups.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try GroupRecord(from: &reader)
-                })
+            groups.append(try ByteReader.decode(value, GroupRecord.init(from:)))
         } else if key.starts(with: StoreKey.tablePrefix) {
-            tables.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try Table(from: &reader)
-                })
+            tables.append(try ByteReader.decode(value, Table.init(from:)))
         } else if key.starts(with: StoreKey.shardPrefix) {
-            shards.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try Shard(from: &reader)
-                })
+            shards.append(try ByteReader.decode(value, Shard.init(from:)))
         } else if key.starts(with: StoreKey.ownersPrefix) {
             let shard = ShardID(StoreKey.number(of: key))
             owners.append(
@@ -385,18 +365,14 @@ public struct DurableState {
                 })
         } else if key.starts(with: StoreKey.nominationPrefix) {
             let id = StoreKey.number(of: key)
-            let nomination = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try Nomination(from: &reader)
-            }
+            let nomination = try ByteReader.decode(value, Nomination.init(from:))
             nominations.append((GroupID(id), nomination))
         } else if key == StoreKey.nextOperation {
             nextOperation = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                 try reader.readUInt32()
             }
         } else if key == StoreKey.auditHead {
-            auditHead = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try AuditHead(from: &reader)
-            }
+            auditHead = try ByteReader.decode(value, AuditHead.init(from:))
         } else if try formatUpgrade.take(key, value) {
             // This precedes the settings, because some of its keys are among them.
         } else if try security.take(key, value) {
@@ -408,44 +384,23 @@ public struct DurableState {
         } else if key.starts(with: StoreKey.auditPrefix) || key == StoreKey.home {
             // These are read from the store on demand.
         } else if key.starts(with: StoreKey.operationPrefix) {
-            operations.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try OperationRecord(from: &reader)
-                })
+            operations.append(try ByteReader.decode(value, OperationRecord.init(from:)))
         } else if key.starts(with: StoreKey.retiredPrefix) {
-            retired.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try RetiredReplica(from: &reader)
-                })
+            retired.append(try ByteReader.decode(value, RetiredReplica.init(from:)))
         } else if key.starts(with: StoreKey.formerPrefix) {
-            former.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try FormerShard(from: &reader)
-                })
+            former.append(try ByteReader.decode(value, FormerShard.init(from:)))
         } else if key.starts(with: StoreKey.apiTokenPrefix) {
-            apiTokens.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try APIToken(from: &reader)
-                })
+            apiTokens.append(try ByteReader.decode(value, APIToken.init(from:)))
         } else if key.starts(with: StoreKey.idempotencyPrefix) {
-            idempotencyRecords.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try IdempotencyRecord(from: &reader)
-                })
+            idempotencyRecords.append(try ByteReader.decode(value, IdempotencyRecord.init(from:)))
         } else if key.starts(with: StoreKey.quotaPrefix) {
-            quotas.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try Quota(from: &reader)
-                })
+            quotas.append(try ByteReader.decode(value, Quota.init(from:)))
         } else if key.starts(with: StoreKey.routerPrefix) {
             routers.append((StoreKey.number(of: key), try RouterMember(decoding: value)))
         } else if key.starts(with: StoreKey.heldPrefix) {
             held.append(NodeID(StoreKey.number(of: key)))
         } else if key.starts(with: StoreKey.decisionPrefix) {
-            decisions.append(
-                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try Decision(from: &reader)
-                })
+            decisions.append(try ByteReader.decode(value, Decision.init(from:)))
         } else if key.starts(with: StoreKey.settingPrefix) {
             settings.append(
                 (
@@ -481,9 +436,7 @@ public struct DurableState {
         } else if key == StoreKey.repairPause {
             repairPause = try StoredTimer.start(in: value)
         } else if key.starts(with: StoreKey.probationPrefix) {
-            let probation = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try Probation.Record(from: &reader)
-            }
+            let probation = try ByteReader.decode(value, Probation.Record.init(from:))
             probations.append((NodeID(StoreKey.number(of: key)), probation))
         } else {
             throw DatabaseError(
@@ -515,6 +468,9 @@ extension MetadataTransaction {
     }
     mutating func put(_ owners: OwnerRecord) {
         put(StoreKey.owners(owners.shard)) { owners.encode(into: &$0) }
+    }
+    public mutating func put(_ retired: RetiredReplica) {
+        put(StoreKey.retired(retired.replica)) { retired.encode(into: &$0) }
     }
     public mutating func put(_ ids: IDAllocators) { put(StoreKey.ids) { ids.encode(into: &$0) } }
 }

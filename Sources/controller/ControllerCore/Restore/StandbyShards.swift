@@ -37,9 +37,7 @@ public struct StandbyShards: Sendable {
     }
 
     private mutating func set(_ value: Bytes) throws(DatabaseError) {
-        let shard = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-            try Shard(from: &reader)
-        }
+        let shard = try ByteReader.decode(value, Shard.init(from:))
         if let old = shards[shard.id] { counts[old.group, default: 0] -= 1 }
         shards.set(shard, for: shard.id)
         counts[shard.group, default: 0] += 1

@@ -112,9 +112,7 @@ extension ClusterView {
     /// The followers to which balancing may transfer the leadership now: healthy and caught up.
     func successors(in group: GroupStatus) -> [Placement] {
         guard group.isServing, !leaderTransfers.isPending(group.record.id),
-            let from = nodes[group.leader.node],
-            let leaderIndex = group.placementIndex(node: group.leader.node),
-            let leading = group.reports[leaderIndex],
+            let from = nodes[group.leader.node], let leading = group.leaderReport,
             !leading.members.contains(where: { isCatchingUp($0, with: from) })
         else { return [] }
         return zip(group.record.placements, group.reports).compactMap { placement, report in
@@ -157,13 +155,8 @@ extension ClusterView {
         }
     }
 
-    /// Whether an operator has recently placed a replica of the group. Drains do not count: the controller chooses
-    /// their targets.
-    func hasPlacedReplica(of group: GroupID, now: Instant) -> Bool {
-        pinnedReplicas.contains(group)
-    }
-
-    /// The groups in which an operator has recently placed a replica.
+    /// The groups in which an operator has recently placed a replica. Drains do not count, because the
+    /// controller chooses their targets.
     var pinnedReplicas: [GroupID] {
         let hold = runtime.time(.holdAfterTransfer)
         return operations.elements.filter {

@@ -11,8 +11,7 @@ extension ClusterView {
         guard nodes[placement.node]?.health == .down, group.isServing,
             let leader = nodes[group.leader.node], leader.isLive,
             let silent = leader.silentFollowers,
-            let index = group.placementIndex(node: group.leader.node),
-            let members = group.reports[index]?.members
+            let members = group.leaderReport?.members
         else { return false }
         // A replica that was already replaced is not listed as silent either.
         return members.contains { $0.replica == placement.replica }

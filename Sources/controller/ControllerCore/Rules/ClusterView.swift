@@ -1,5 +1,6 @@
 // What rules can read of the cluster.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -154,6 +155,30 @@ extension ClusterView {
                 shard.epoch == load.epoch
             else { return nil }
             return (load, shard)
+        }
+    }
+
+    /// The operations that are adding a replica now, excluding proposals and those that cannot advance.
+    var runningReplacements: [OperationRecord] {
+        operations.open.filter { $0.record.kind.bringsReplica && !$0.isProposed && !isHeldUp($0) }
+            .map(\.record)
+    }
+
+    /// Whether the shard was not split, moved or merged within the time that `cooldown` is set to.
+    func hasCooledDown(_ shard: ShardID, for cooldown: RuntimeSetting) -> Bool {
+        isPast(histories[shard]?.lastChange ?? 0, by: runtime.time(cooldown), now: now)
+    }
+
+    /// Returns the other idle groups that could hold shards of the table, and have space for `bytes` more.
+    func groupsWithSpace(for bytes: UInt64, of table: Table, except source: GroupID)
+        -> [GroupStatus]
+    {
+        groups.elements.filter { group in
+            let id = group.record.id
+            return id != source && group.record.state == .active && group.kind == GroupKind(table)
+                && serving(id) != nil && shards.isCounted(id) && !operations.isBusy(id)
+                && capacity(of: id)?.hasSpace(for: bytes) != false
+                && space.headroom(in: id) >= bytes
         }
     }
 

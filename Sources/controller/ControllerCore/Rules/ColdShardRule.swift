@@ -210,10 +210,8 @@ struct ColdShardRule: Rule {
 
     /// Whether neither operations nor an operator have touched the two shards for long enough.
     private func isRested(_ seam: Seam, in cluster: any ClusterView) -> Bool {
-        let quiet = cluster.runtime.time(.mergeQuiet)
         for id in [seam.lower, seam.upper] {
-            guard let shard = cluster.shards[id],
-                cluster.isPast(cluster.histories[id]?.lastChange ?? 0, by: quiet, now: cluster.now),
+            guard let shard = cluster.shards[id], cluster.hasCooledDown(id, for: .mergeQuiet),
                 cluster.operations.working(on: id) == nil, !cluster.operations.isBusy(shard.group),
                 cluster.stopped(
                     .coldShards, now: cluster.now, where: { $0.work?.names(id) == true }) == nil

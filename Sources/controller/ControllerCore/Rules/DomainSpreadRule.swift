@@ -19,9 +19,7 @@ struct DomainSpreadRule: Rule {
             !cluster.rules.repair.hasWork, cluster.rules.repair.pauseReason == nil,
             var search = SpreadSearch(cluster)
         else { return [] }
-        let running = cluster.operations.open.filter {
-            $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
-        }.map(\.record)
+        let running = cluster.runningReplacements
         var slots = Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: running)
         var receiving = running.map(\.new)
         var searches = Self.searchesMax
@@ -32,7 +30,7 @@ struct DomainSpreadRule: Rule {
             guard let old = search.misplacedReplica(of: id),
                 cluster.operations.working(on: id) == nil,
                 !stops.contains(where: { $0.group == id }),
-                !cluster.hasFailedRepair(id, now: now), !cluster.hasPlacedReplica(of: id, now: now),
+                !cluster.hasFailedRepair(id, now: now), !cluster.pinnedReplicas.contains(id),
                 mode == .auto
                     || !cluster.isProposed(.repair, where: { $0.work == nil && $0.group == id })
             else { continue }

@@ -57,8 +57,8 @@ struct EmptyGroupRule: Rule {
     /// Whether the data backup has the group's whole log, whose end records where its keys went.
     private func isBackedUpWhole(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
         guard cluster.hasDataBackup, group.record.isRaftGroup else { return true }
-        let leader = group.placementIndex(node: group.leader.node).flatMap { group.reports[$0] }
-        return cluster.dataBackup[group.record.id]?.stored ?? .none >= leader?.commit ?? .none
+        let stored = cluster.dataBackup[group.record.id]?.stored ?? .none
+        return stored >= group.leaderReport?.commit ?? .none
     }
 
     // MARK: Reasons to keep a group

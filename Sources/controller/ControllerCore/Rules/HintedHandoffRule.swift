@@ -201,13 +201,8 @@ private struct FreeNodeSearch {
 
     /// Returns the largest reduction of `Location.overlap` that replacing one of `owners` by `node` achieves.
     private func overlapRemoved(by node: NodeID, among owners: [NodeID]) -> Int {
-        guard let new = cluster.nodes[node]?.location else { return 0 }
         let locations = owners.compactMap { cluster.nodes[$0]?.location }
-        return locations.indices.map { index in
-            var others = locations
-            let old = others.remove(at: index)
-            return old.overlap(with: others) - new.overlap(with: others)
-        }.max() ?? 0
+        return cluster.nodes[node]?.location.overlapRemoved(among: locations) ?? 0
     }
 
     private mutating func place(on node: NodeID, for group: GroupID, beside others: [NodeID])

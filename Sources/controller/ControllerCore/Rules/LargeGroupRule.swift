@@ -64,10 +64,7 @@ struct LargeGroupRule: Rule {
                 size.bytes > large.bytes / 2
                     ? cluster.keyspace.allowsSplit(of: shard)
                     : cluster.keyspace.allowsMove(of: shard),
-                cluster.isPast(
-                    cluster.histories[shard.id]?.lastChange ?? 0,
-                    by: cluster.runtime.time(.splitQuiet),
-                    now: cluster.now)
+                cluster.hasCooledDown(shard.id, for: .splitQuiet)
             else { continue }
             best = (shard, size)
         }

@@ -109,20 +109,9 @@ struct LargeShardRule: Rule {
     private func roomierGroup(
         for table: Table, than source: GroupID, half: UInt64, in cluster: any ClusterView
     ) -> MoveTarget? {
-        var best: (bytes: UInt64, group: GroupID)?
-        for group in cluster.groups.elements
-        where group.record.id != source && group.record.state == .active
-            && group.kind == GroupKind(table)
-        {
-            let id = group.record.id
-            guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
-                !cluster.operations.isBusy(id),
-                cluster.capacity(of: id)?.hasSpace(for: half) != false,
-                cluster.space.headroom(in: id) >= half
-            else { continue }
-            let bytes = cluster.shards.bytes(in: id)
-            if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
-        }
+        let best = cluster.groupsWithSpace(for: half, of: table, except: source)
+            .map { (bytes: cluster.shards.bytes(in: $0.record.id), group: $0.record.id) }
+            .min { $0.bytes < $1.bytes }
         guard let best, best.bytes + half <= cluster.shards.bytes(in: source) / 4 * 3 else {
             return nil
         }

@@ -82,8 +82,7 @@ struct LogTailRule: Rule {
             cluster.stopped(.largeShard, now: now, where: { $0.work?.names(shard.id) == true })
                 == nil
         else { return false }
-        let changedAt = cluster.histories[shard.id]?.lastChange ?? 0
-        return cluster.isPast(changedAt, by: cluster.runtime.time(.splitQuiet), now: now)
+        return cluster.hasCooledDown(shard.id, for: .splitQuiet)
     }
 
     private func planCut(of log: Log, among logs: [Log], in cluster: any ClusterView) -> ShardPlan?
@@ -116,29 +115,23 @@ struct LogTailRule: Rule {
         for table: Table, from source: GroupID, among logs: [Log], in cluster: any ClusterView
     ) -> MoveTarget? {
         let piece = pieceBytes(in: source, cluster)
-        func fits(_ id: GroupID) -> Bool { cluster.capacity(of: id)?.hasSpace(for: piece) != false }
+        let isSourceFull = cluster.capacity(of: source)?.hasSpace(for: piece) == false
         let tailGroups = logs.map(\.shard.group) + recentTargets(in: cluster)
         var best: (bytes: UInt64, group: GroupID)?
-        for group in cluster.groups.elements
-        where group.record.id != source && group.record.state == .active
-            && group.kind == GroupKind(table)
-        {
+        for group in cluster.groupsWithSpace(for: piece, of: table, except: source)
+        where cluster.obstacle(in: group) == nil {
             let id = group.record.id
-            guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
-                cluster.obstacle(in: group) == nil, !cluster.operations.isBusy(id), fits(id),
-                cluster.space.headroom(in: id) >= piece
-            else { continue }
             let tails = tailGroups.count(where: { $0 == id })
             let bytes = cluster.shards.bytes(in: id) + UInt64(tails) * piece
             if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
         }
         if let best {
-            let isCramped = !fits(source) || cluster.space.headroom(in: source) < piece
+            let isCramped = isSourceFull || cluster.space.headroom(in: source) < piece
             guard isCramped || best.bytes < cluster.shards.bytes(in: source) else { return nil }
             return .found(best.group)
         }
         // The source is about to become large, which justifies a new group.
-        guard !fits(source),
+        guard isSourceFull,
             let choice = try? cluster.choose(
                 .any, for: table, from: source, bytes: piece, operations: 0, isForRelief: false,
                 forcesCopy: false, now: cluster.now)

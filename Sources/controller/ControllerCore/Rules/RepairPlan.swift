@@ -34,24 +34,22 @@ struct RepairPlan: Sendable {
         let now = cluster.now
         let mode = cluster.mode(of: .repair)
         let operations = cluster.operations.open
-        let open = operations.filter {
-            $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
-        }
+        let open = cluster.runningReplacements
         let stops = cluster.stops(of: .repair, now: now).filter { $0.work == nil }
         // Operations on the members or the leader of a group. For look-up only.
         var working: [GroupID: OperationStatus] = [:]
         for status in operations where !status.isProposed && status.record.work == nil {
             working[status.record.group] = status
         }
-        var taken = open.map(\.record.new)
+        var taken = open.map(\.new)
         // The spare chosen for each lost node in this pass.
         var heirs: [NodeID: NodeID] = [:]
         // A group takes one change at a time.
         var seen: [GroupID] = []
         var room =
-            Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: open.map(\.record))
+            Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: open)
         if isSlow {
-            room = min(room, 1 - open.count { $0.record.origin == RuleName.repair.rawValue })
+            room = min(room, 1 - open.count { $0.origin == RuleName.repair.rawValue })
         }
         var searches = cluster.settings.repairLooksMax
         lazy var placer = cluster.places(now: now)

@@ -45,14 +45,9 @@ enum SpareReturn {
     }
 
     private static func improvesSpread(_ location: Location, in cluster: any ClusterView) -> Bool {
-        for group in cluster.groups.elements {
+        cluster.groups.elements.contains { group in
             let locations = group.record.placements.compactMap { cluster.nodes[$0.node]?.location }
-            for index in locations.indices {
-                var others = locations
-                let old = others.remove(at: index)
-                if location.overlap(with: others) < old.overlap(with: others) { return true }
-            }
+            return location.overlapRemoved(among: locations) > 0
         }
-        return false
     }
 }

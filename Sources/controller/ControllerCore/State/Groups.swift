@@ -96,6 +96,9 @@ public struct GroupStatus: Sendable {
         record.placements.firstIndex { $0.node == node }
     }
 
+    /// The latest report of the leader's replica, or nil if there is no leader or no report.
+    var leaderReport: ReplicaReport? { placementIndex(node: leader.node).flatMap { reports[$0] } }
+
     func placementIndex(replica: ReplicaID) -> Int? {
         record.placements.firstIndex { $0.replica == replica }
     }

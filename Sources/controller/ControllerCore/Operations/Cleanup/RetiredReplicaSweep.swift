@@ -48,9 +48,8 @@ struct RetiredReplicaSweep<Cluster: ClusterState> {
     }
 
     private func removeAbandonedLearners(from group: GroupStatus) -> [OperationAction] {
-        guard group.hasLeader, group.isServing,
-            let index = group.placementIndex(node: group.leader.node),
-            let report = group.reports[index], report.role == .leader
+        guard group.hasLeader, group.isServing, let report = group.leaderReport,
+            report.role == .leader
         else { return [] }
         let id = group.record.id
         return report.members.filter {
@@ -74,8 +73,7 @@ extension RetiredReplica {
         let id = report.replica
         guard id.rawValue < ids.replica, let group = cluster.groups[report.group],
             group.record.isRaftGroup,
-            group.isServing, let leader = group.placementIndex(node: group.leader.node),
-            let members = group.reports[leader]?.members, !members.isEmpty,
+            group.isServing, let members = group.leaderReport?.members, !members.isEmpty,
             !members.contains(where: { $0.replica == id }), group.place(of: id) == nil,
             !cluster.operations.open.contains(where: { $0.record.new.replica == id })
         else { return nil }

@@ -40,8 +40,7 @@ struct QuorumRecovery: OperationMachine {
         }
         let survivors = SurvivingReplicas(of: group, in: cluster)
         guard group.hasLeader, group.isServing,
-            let index = group.placementIndex(node: group.leader.node),
-            let voters = group.reports[index]?.members.filter({ $0.role != .learner }),
+            let voters = group.leaderReport?.members.filter({ $0.role != .learner }),
             !voters.isEmpty
         else { return reformGroup(operation, group, survivors, in: cluster) }
         let kept = group.record.placements.filter { placement in

@@ -47,10 +47,8 @@ extension QuorumRecoveryPlan {
     {
         let id = group.record.id
         guard cluster.formatVersion >= .quorumRecovery else {
-            throw DatabaseError(
-                .refused,
-                "unsafe quorum recovery needs format version 2, but the cluster is at "
-                    + "\(cluster.formatVersion.rawValue): see kvctl upgrade status")
+            throw DatabaseError.formatTooLow(
+                "unsafe quorum recovery needs format version 2", at: cluster.formatVersion)
         }
         guard group.record.state == .active else {
             throw DatabaseError(

@@ -40,7 +40,7 @@ struct Rebalance: OperationMachine {
         return NewOperation(
             change: OperationChange(record: record),
             description:
-                "rebalances the cluster in \(steps(plan.steps.count))\(plan.isCut ? " or more" : ""), "
+                "rebalances the cluster in \(plural(plan.steps.count, "step"))\(plan.isCut ? " or more" : ""), "
                 + "\(quantity(plan.bytes)) to copy; \(plan.before.summary)")
     }
 
@@ -114,9 +114,7 @@ struct Rebalance: OperationMachine {
         return limits
     }
 
-    private static func steps(_ count: Int) -> String { count == 1 ? "1 step" : "\(count) steps" }
-
     private static func steps(doneOf parts: [OperationRecord]) -> String {
-        steps(parts.count { $0.step == .done })
+        plural(parts.count { $0.step == .done }, "step")
     }
 }

@@ -30,11 +30,9 @@ struct RestorePlan {
             cluster.formatVersion >= .backupDestinations
                 || wanted.location.isEmpty && !wanted.skipsGaps
         else {
-            throw DatabaseError(
-                .refused,
-                "restoring table \(wanted.name) from a separate source or across gaps needs format "
-                    + "version 6, but the cluster is at \(cluster.formatVersion.rawValue): see kvctl upgrade status"
-            )
+            throw DatabaseError.formatTooLow(
+                "restoring table \(wanted.name) from a separate source or across gaps "
+                    + "needs format version 6", at: cluster.formatVersion)
         }
         if table.database == .zero, DatabaseID(tableName: wanted.name)?.hasTables == false {
             throw DatabaseError(

@@ -13,10 +13,8 @@ public struct SwapPlan: Sendable {
 
     public init(_ name: String, with other: String, in cluster: Controller) throws(DatabaseError) {
         guard cluster.formatVersion >= .tableSwaps else {
-            throw DatabaseError(
-                .refused,
-                "swapping tables requires cluster format version 6, but the cluster is at "
-                    + "\(cluster.formatVersion.rawValue): see kvctl upgrade status")
+            throw DatabaseError.formatTooLow(
+                "swapping tables requires cluster format version 6", at: cluster.formatVersion)
         }
         guard name != other else {
             throw DatabaseError(.invalidRequest, "cannot swap table \(name) with itself")

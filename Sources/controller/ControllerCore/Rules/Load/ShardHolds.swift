@@ -27,9 +27,7 @@ struct ShardHolds {
 
     /// Whether the shard may move for its size, which is never urgent.
     func isRested(_ id: ShardID) -> Bool {
-        let changed = cluster.histories[id]?.lastChange ?? 0
-        return cluster.isPast(changed, by: cluster.runtime.time(.splitQuiet), now: cluster.now)
-            && stop(of: id) == nil
+        cluster.hasCooledDown(id, for: .splitQuiet) && stop(of: id) == nil
     }
 
     /// Why the shard may not be split, or nil.

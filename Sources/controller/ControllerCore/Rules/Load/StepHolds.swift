@@ -62,11 +62,8 @@ struct StepHolds {
             return false
         }
         guard case .moveReplica = step.action else { return cluster.hasFreeSlot(.rebalance) }
-        let running = cluster.operations.open.filter {
-            $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
-        }
         let slots = Int(cluster.runtime[.replacementsMax])
-        return Repair.turnsTaken(by: running.map(\.record))
+        return Repair.turnsTaken(by: cluster.runningReplacements)
             < (cluster.rules.repair.hasWork ? slots / 2 : max(1, slots - 1))
     }
 

@@ -169,9 +169,7 @@ public struct Security: Sendable {
     public static var nodePrefix: Bytes { StoreKey.nodePrefix }
 
     public static func state(in record: Bytes) throws(DatabaseError) -> SecurityState {
-        try ByteReader.decode(record) { (reader) throws(DatabaseError) in
-            try SecurityState(from: &reader)
-        }
+        try ByteReader.decode(record, SecurityState.init(from:))
     }
 
     /// Reads one record. Returns false if the key is not a security key.
@@ -179,14 +177,10 @@ public struct Security: Sendable {
         if key == StoreKey.security {
             state = try Self.state(in: value)
         } else if key.starts(with: StoreKey.tokenPrefix) {
-            let grant = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try JoinGrant(from: &reader)
-            }
+            let grant = try ByteReader.decode(value, JoinGrant.init(from:))
             grants[grant.number] = grant
         } else if key.starts(with: StoreKey.identityPrefix) {
-            let holder = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                try CertificateHolder(from: &reader)
-            }
+            let holder = try ByteReader.decode(value, CertificateHolder.init(from:))
             holders[holder.identity] = holder
         } else {
             return false
