@@ -36,8 +36,8 @@ extension MetadataRecovery {
         }
         let older = base.security.state
         var found = older
-        if let told = toldSecurity(), told.number > older.number {
-            found = told
+        if let reported = reportedSecurity(), reported.number > older.number {
+            found = reported
             for index in found.users.indices {
                 found.users[index].passwords =
                     older.user(named: found.users[index].name)?.passwords ?? []
@@ -68,7 +68,7 @@ extension MetadataRecovery {
     }
 
     /// Returns the state that the most nodes report, since a single node cannot be trusted.
-    private func toldSecurity() -> SecurityState? {
+    private func reportedSecurity() -> SecurityState? {
         // For look-up only.
         var counts: [Bytes: Int] = [:]
         for inventory in inventories { counts[inventory.security, default: 0] += 1 }

@@ -11,7 +11,7 @@ extension MetadataRecovery {
         let claims = chooseClaims()
         ids.shard = nextShard()
         tables = olderTables
-        for table in (isBookNewer ? book?.tables : nil) ?? [] where table.quorum == nil {
+        for table in (isMapNewer ? newestMap?.tables : nil) ?? [] where table.quorum == nil {
             // The nodes may have missed a swap that the backup has.
             guard table.renamedAt >= tables[table.id]?.renamedAt ?? 0 else { continue }
             tables.set(table, for: table.id)
@@ -90,7 +90,7 @@ extension MetadataRecovery {
         let own = withoutOverlaps(claims, of: table)
         if table.state == .dropping {
             if own.isEmpty { tables.remove(table.id) }
-            return take(own, as: .dropping)
+            return adopt(own, as: .dropping)
         }
         if own.isEmpty {
             let unsure = stored.filter { known[$0.group]?.isConfirmed != true }
@@ -107,10 +107,11 @@ extension MetadataRecovery {
         if table.state == .creating {
             // As the newest map has it, the name may not be the table's yet, but that of an inline
             // hash.
-            let isOnItsWay = isBookNewer && book?.tables.contains { $0.id == table.id } == true
-            guard missing.isEmpty, !isOnItsWay else {
+            let isBeingCreated =
+                isMapNewer && newestMap?.tables.contains { $0.id == table.id } == true
+            guard missing.isEmpty, !isBeingCreated else {
                 // The controller goes on with the creation.
-                take(own, as: .creating)
+                adopt(own, as: .creating)
                 for shard in stored where missing.contains(where: { $0.overlaps(shard.range) }) {
                     if shards[shard.id] == nil { shards.set(shard, for: shard.id) }
                 }
@@ -124,17 +125,17 @@ extension MetadataRecovery {
                 "table \(table.name) is kept although the newest shard map omits it; it may have "
                     + "been dropped while some of its nodes were offline: if so, drop it again")
         }
-        take(own, as: .active)
+        adopt(own, as: .active)
         for hole in missing { fill(hole, table, stored) }
     }
 
     /// Whether the newest map lacks the table. Recovered groups that missed its drop may hold its
     /// shards from different times, and conflicts between those must not block the recovery.
     private func isGone(_ table: TableID) -> Bool {
-        isBookNewer && book?.tables.contains { $0.id == table } == false
+        isMapNewer && newestMap?.tables.contains { $0.id == table } == false
     }
 
-    private mutating func take(_ claims: [Claim], as state: Shard.State) {
+    private mutating func adopt(_ claims: [Claim], as state: Shard.State) {
         for claim in claims {
             var shard = claim.shard
             shard.state = state
@@ -325,14 +326,14 @@ extension MetadataRecovery {
                 table.state == .active
             else { continue }
             if let shard = shards[first.id] {
-                goOn(shard, claims)
+                resumeMove(shard, claims)
             } else {
-                for claim in claims { leave(claim) }
+                for claim in claims { recordFormerCopy(claim) }
             }
         }
     }
 
-    private mutating func goOn(_ shard: Shard, _ claims: [Claim]) {
+    private mutating func resumeMove(_ shard: Shard, _ claims: [Claim]) {
         if let own = claims.first(where: { $0.group == shard.group }) {
             switch own.inventory.standing {
             case .owned: break
@@ -357,7 +358,7 @@ extension MetadataRecovery {
             }
         }
         for claim in claims where claim.group != shard.group {
-            guard !leave(claim) else { continue }
+            guard !recordFormerCopy(claim) else { continue }
             observe(
                 "changed",
                 "group \(claim.group) keeps records of shard \(shard.id) with epoch "
@@ -369,7 +370,7 @@ extension MetadataRecovery {
     /// Records the group's data for a departed shard as a former copy. Returns false if the later
     /// owners of its keys are unknown.
     @discardableResult
-    private mutating func leave(_ claim: Claim) -> Bool {
+    private mutating func recordFormerCopy(_ claim: Claim) -> Bool {
         let held = claim.inventory.shard
         let owners = shards.elements.filter {
             $0.table == held.table && $0.range.overlaps(held.range)

@@ -111,9 +111,9 @@ public struct MetadataRecovery {
     let auditHead: AuditHead
     var findings: [RecoveredMetadata.Finding] = []
     /// The inventory of the node that kept the newest map.
-    var book: NodeInventory?
+    var newestMap: NodeInventory?
     /// Whether that map is at least as new as the older state.
-    var isBookNewer = false
+    var isMapNewer = false
 
     var nodes = SortedRecords<NodeID, Node>()
     var known = SortedRecords<GroupID, KnownGroup>()
@@ -152,7 +152,7 @@ public struct MetadataRecovery {
         recovery.findTables()
         recovery.findSecurity()
         recovery.settleOperations()
-        recovery.retireLeftovers()
+        recovery.retireNonVoters()
         if older.isEmpty { recovery.keepDataBackup() }
         recovery.recordRestore()
         return recovery.result(cluster, older, Revision(revision.rawValue + Self.revisionJump))
@@ -177,11 +177,12 @@ public struct MetadataRecovery {
         auditHead = try AuditHead(older.first { $0.key == StoreKey.auditHead })
         ids = base.ids
         nextOperation = base.nextOperation
-        for inventory in self.inventories where inventory.mapRevision > book?.mapRevision ?? .none {
-            book = inventory
+        for inventory in self.inventories
+        where inventory.mapRevision > newestMap?.mapRevision ?? .none {
+            newestMap = inventory
         }
         // A revision of the map is the controller's term and a number of that term.
-        if let book { isBookNewer = book.mapRevision.rawValue >> 32 >= base.term.rawValue }
+        if let newestMap { isMapNewer = newestMap.mapRevision.rawValue >> 32 >= base.term.rawValue }
     }
 
     mutating func observe(_ kind: String, _ text: String) {
@@ -223,10 +224,10 @@ public struct MetadataRecovery {
     // MARK: Groups
 
     private mutating func findGroups() {
-        let unled = leaveOutUnled()
+        let excluded = excludeQuorumGroups()
         var replicas = SortedRecords<GroupID, [ReplicaInventory]>()
         for inventory in inventories {
-            for replica in inventory.replicas where !unled.contains(replica.group) {
+            for replica in inventory.replicas where !excluded.contains(replica.group) {
                 replicas.set((replicas[replica.group] ?? []) + [replica], for: replica.group)
             }
         }
@@ -234,8 +235,8 @@ public struct MetadataRecovery {
             guard let first = heard.first else { continue }
             known.set(Self.weigh(first.group, heard), for: first.group)
         }
-        for stored in base.groups + (book?.groups ?? []).map({ GroupRecord(group: $0) })
-        where known[stored.group.id] == nil && !unled.contains(stored.group.id) {
+        for stored in base.groups + (newestMap?.groups ?? []).map({ GroupRecord(group: $0) })
+        where known[stored.group.id] == nil && !excluded.contains(stored.group.id) {
             known.set(KnownGroup(id: stored.group.id), for: stored.group.id)
         }
         for group in known.elements {
@@ -245,8 +246,8 @@ public struct MetadataRecovery {
 
     /// Returns the groups of quorum tables, which are not recovered. Nodes do not report who owns
     /// their shards, and the older state may name replicas that were replaced since.
-    private mutating func leaveOutUnled() -> Set<GroupID> {
-        let tables = base.tables + (book?.tables ?? [])
+    private mutating func excludeQuorumGroups() -> Set<GroupID> {
+        let tables = base.tables + (newestMap?.tables ?? [])
         let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()
         if !names.isEmpty {
             observe(
@@ -254,7 +255,7 @@ public struct MetadataRecovery {
                 "quorum tables are not recovered: \(names.joined(separator: ", ")); their data "
                     + "stays on the nodes' disks but is not served")
         }
-        let groups = base.groups.map(\.group) + (book?.groups ?? [])
+        let groups = base.groups.map(\.group) + (newestMap?.groups ?? [])
         // No map names those that an earlier restore has left out.
         let held = inventories.flatMap(\.replicas).filter(\.isLeaderless).map(\.group)
         return Set(groups.filter { !$0.isRaftGroup }.map(\.id) + held)
@@ -273,17 +274,17 @@ public struct MetadataRecovery {
     /// Places the group's replicas according to its own membership.
     private mutating func place(_ group: KnownGroup, _ authority: ReplicaInventory) {
         let stored = base.groups.first { $0.group.id == group.id }?.group
-        let mapped = book?.groups.first { $0.id == group.id }
+        let mapped = newestMap?.groups.first { $0.id == group.id }
         var record = Group(
             id: group.id, engine: authority.engine, placements: authority.voters, state: .active)
         for index in record.placements.indices {
             let voter = record.placements[index]
             let own = inventories.first { $0.node.id == voter.node }?.replicas
                 .first { $0.replica == voter.replica }?.disk
-            let told = [mapped, stored].compactMap { group in
+            let reported = [mapped, stored].compactMap { group in
                 group?.placements.first { $0.replica == voter.replica }?.disk
             }
-            record.placements[index].disk = own ?? told.first ?? 0
+            record.placements[index].disk = own ?? reported.first ?? 0
         }
         if let stored, stored.placements.map(\.replica) != record.placements.map(\.replica) {
             observe(
@@ -310,9 +311,9 @@ public struct MetadataRecovery {
 
     /// Keeps a group from the older state, although no node reported a replica of it.
     private mutating func keep(_ id: GroupID) {
-        let mapped = book?.groups.first { $0.id == id }
+        let mapped = newestMap?.groups.first { $0.id == id }
         let stored = base.groups.first { $0.group.id == id }
-        guard var record = (isBookNewer ? mapped : nil) ?? stored?.group ?? mapped else { return }
+        guard var record = (isMapNewer ? mapped : nil) ?? stored?.group ?? mapped else { return }
         let answered = record.placements.filter { placement in
             inventories.contains { $0.node.id == placement.node }
         }
@@ -344,8 +345,8 @@ public struct MetadataRecovery {
 
     private mutating func findNodes() {
         for node in base.nodes { nodes.set(node, for: node.id) }
-        if let book {
-            for node in book.nodes where isBookNewer || nodes[node.id] == nil {
+        if let newestMap {
+            for node in newestMap.nodes where isMapNewer || nodes[node.id] == nil {
                 nodes.set(node, for: node.id)
             }
         }
@@ -378,8 +379,8 @@ public struct MetadataRecovery {
             let isUsed = groups.elements.contains {
                 $0.group.placements.contains { $0.node == node.id }
             }
-            if !isHere, !isUsed, isBookNewer,
-                book?.nodes.contains(where: { $0.id == node.id }) == false
+            if !isHere, !isUsed, isMapNewer,
+                newestMap?.nodes.contains(where: { $0.id == node.id }) == false
             {
                 observe("changed", "node \(node.name) was removed after the metadata was saved")
                 nodes.remove(node.id)
@@ -392,19 +393,19 @@ public struct MetadataRecovery {
         // If several nodes share a name, the one that responds keeps it, or else the newest.
         for node in nodes.elements {
             let isHere = inventories.contains { $0.node.id == node.id }
-            let hasOlderRight = nodes.elements.contains { other in
+            let isOutranked = nodes.elements.contains { other in
                 guard other.id != node.id, other.name == node.name else { return false }
                 let isOtherHere = inventories.contains { $0.node.id == other.id }
                 return isOtherHere == isHere ? other.id > node.id : isOtherHere
             }
-            if hasOlderRight { nodes.update(node.id) { $0.name = "\(node.name)~\(node.id)" } }
+            if isOutranked { nodes.update(node.id) { $0.name = "\(node.name)~\(node.id)" } }
         }
     }
 
     // MARK: Leftovers
 
     /// Retires replicas that are not voters: replaced ones, and learners of abandoned replacements.
-    private mutating func retireLeftovers() {
+    private mutating func retireNonVoters() {
         for replica in base.retired { retired.set(replica, for: replica.replica) }
         for inventory in inventories {
             for replica in inventory.replicas {

@@ -19,9 +19,9 @@ public struct Forecaster {
     /// Gradual growth is applied in this many steps.
     private static let growthSteps: UInt64 = 100
     /// The copy rate in bytes per second if none was timed, which is that of a copy under load.
-    private static let paceUnknown: UInt64 = 24 << 20
+    private static let defaultCopyRate: UInt64 = 24 << 20
     /// The lowest copy rates in bytes per second. A copy that seemed slower just had little to copy.
-    private static let paceMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
+    private static let copyRateMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
     /// The time from the death of a leader until the next one serves, as measured with long leases,
     /// which is the worse case.
     private static let election = Nanoseconds.milliseconds(235)
@@ -33,7 +33,7 @@ public struct Forecaster {
     let question: Question
     private let madeAt: UInt64
     /// Whether the cluster had not timed any copy.
-    private let isPaceUnknown: Bool
+    private let isCopyRateUnknown: Bool
     var fleet: SimulatedFleet
     /// The simulated time at which the forecast began.
     private var begunAt = Instant.origin
@@ -42,8 +42,8 @@ public struct Forecaster {
     private var growing: (load: [Growing], data: [Growing]) = ([], [])
     /// When the lost nodes return. `.distantFuture` if they never do, or already have.
     private var returnsAt = Instant.distantFuture
-    private var happenedAt = Instant.origin
-    private var happenings: [UInt64] = []
+    private var lastEventAt = Instant.origin
+    private var eventCounters: [UInt64] = []
 
     /// Computes the forecast. Throws `.invalidRequest` or `.refused` if the question does not fit
     /// the cluster, and `.newer` if a later release wrote its metadata.
@@ -73,13 +73,13 @@ public struct Forecaster {
     private init(_ question: Question, _ copy: ClusterCopy) throws(DatabaseError) {
         self.question = question
         madeAt = copy.at
-        isPaceUnknown = copy.replicaPace == nil || copy.shardPace == nil
+        isCopyRateUnknown = copy.replicaPace == nil || copy.shardPace == nil
         fleet = try SimulatedFleet(
             copy,
             paces: FleetTimings(
                 election: Self.election,
-                replica: max(copy.replicaPace ?? Self.paceUnknown, Self.paceMin.replica),
-                shard: max(copy.shardPace ?? Self.paceUnknown, Self.paceMin.shard)))
+                replica: max(copy.replicaPace ?? Self.defaultCopyRate, Self.copyRateMin.replica),
+                shard: max(copy.shardPace ?? Self.defaultCopyRate, Self.copyRateMin.shard)))
     }
 
     private func checkFleet() throws(DatabaseError) {
@@ -102,8 +102,8 @@ public struct Forecaster {
         let copied = fleet.model.copiedBytes
         fleet.beginOutages()
         begunAt = fleet.now
-        happenedAt = fleet.now
-        try happen(controllers)
+        lastEventAt = fleet.now
+        try applyChanges(controllers)
         let openEnd = max(Self.openEnd, quiet + quiet) + .seconds(question.away ?? 0)
         let limit = watch(until: begunAt + (question.seconds.map { .seconds($0) } ?? openEnd))
         try checkFleet()
@@ -135,7 +135,7 @@ public struct Forecaster {
         var notes: [String] = []
         if let wait = fleet.controller.repairWait { notes.append("repair waits: \(wait.reason)") }
         notes += fleet.controller.repairDelays.map { "repair waits: \($0.reason)" }
-        if hasCopied, isPaceUnknown {
+        if hasCopied, isCopyRateUnknown {
             notes.append(
                 "copies are assumed to run at 24 MiB/s where no rate has been measured yet")
         }
@@ -143,7 +143,7 @@ public struct Forecaster {
     }
 
     /// Applies all changes of the question at once, except for gradual growth.
-    private mutating func happen(_ controllers: ControllerCensus) throws(DatabaseError) {
+    private mutating func applyChanges(_ controllers: ControllerCensus) throws(DatabaseError) {
         for setting in question.settings {
             try fleet.ask(.configure(name: setting.name, value: setting.value))
         }
@@ -171,7 +171,7 @@ public struct Forecaster {
     }
 
     /// Restarts the lost nodes if their return is due.
-    private mutating func comeBack() {
+    private mutating func restartLostNodes() {
         guard fleet.now >= returnsAt else { return }
         returnsAt = .distantFuture
         for index in fleet.nodes.indices where question.nodes.contains(fleet.nodes[index].name) {
@@ -194,8 +194,8 @@ public struct Forecaster {
                 return
                     "the simulation stopped at its work limit; shorten the period with --until"
             }
-            recordHappenings()
-            let rest = fleet.now - happenedAt
+            detectEvents()
+            let rest = fleet.now - lastEventAt
             if question.seconds == nil, rest >= quiet, fleet.model.copiesEnd.isEmpty,
                 returnsAt == .distantFuture
             {
@@ -209,7 +209,7 @@ public struct Forecaster {
             ]
             where due > fleet.now { pause = min(pause, due - fleet.now) }
             fleet.pass(pause)
-            comeBack()
+            restartLostNodes()
             grow()
         }
         return question.seconds == nil
@@ -218,14 +218,14 @@ public struct Forecaster {
     }
 
     /// Shortens the steps again after an event.
-    private mutating func recordHappenings() {
+    private mutating func detectEvents() {
         let marks = [
             fleet.controller.storedDecisions.last?.number ?? 0, fleet.controller.leaderChangeCount,
             UInt64(fleet.model.copiesEnd.count), UInt64(fleet.model.elections.count),
         ]
-        guard marks != happenings else { return }
-        happenings = marks
-        happenedAt = fleet.now
+        guard marks != eventCounters else { return }
+        eventCounters = marks
+        lastEventAt = fleet.now
     }
 
     // MARK: Growth

@@ -8,12 +8,12 @@ extension SimulatedFleet {
     /// Loads the nodes, groups and traffic that the controller of `copy` knew.
     mutating func take(_ copy: ClusterCopy) {
         // For look-up only.
-        var words: [NodeID: NodeHeartbeat] = [:]
-        for member in copy.members { words[member.heartbeat.node] = member.heartbeat }
+        var heartbeats: [NodeID: NodeHeartbeat] = [:]
+        for member in copy.members { heartbeats[member.heartbeat.node] = member.heartbeat }
         for node in controller.nodes.elements {
             let record = node.record
             let disks =
-                words[record.id]?.disks
+                heartbeats[record.id]?.disks
                 ?? (0..<record.diskCount).map {
                     DiskReport(
                         path: "disk-\($0)", state: .healthy, totalBytes: 0, freeBytes: 0,
@@ -23,39 +23,41 @@ extension SimulatedFleet {
                 name: record.name, zone: record.zone, isSpare: record.isSpare,
                 rpcAddress: record.rpcAddress, adminAddress: record.adminAddress, disks: disks)
             model.admit(index, as: record.id, cluster: controller.cluster)
-            if words[record.id] == nil { model.stop(index) }
+            if heartbeats[record.id] == nil { model.stop(index) }
         }
         model.traffic = Traffic(controller.shards.elements, copy.members.map(\.heartbeat))
-        for status in controller.groups.elements { take(status.record, words) }
-        for coming in copy.members.flatMap(\.heartbeat.copies) {
-            guard let shard = controller.shards[coming.shard], shard.epoch == coming.epoch,
+        for status in controller.groups.elements { take(status.record, heartbeats) }
+        for incoming in copy.members.flatMap(\.heartbeat.copies) {
+            guard let shard = controller.shards[incoming.shard], shard.epoch == incoming.epoch,
                 controller.tables[shard.table]?.state != .restoring
             else { continue }
             let bytes = model.traffic?.bytes(of: shard.id) ?? 0
-            let left = coming.isWhole ? 0 : bytes - min(coming.bytes, bytes)
+            let left = incoming.isWhole ? 0 : bytes - min(incoming.bytes, bytes)
             let rest = model.startCopy(left, at: model.timings?.shard)
             model.groups.update(shard.group) { $0.startImport(of: shard, rest) }
         }
         model.calibrateDisks()
     }
 
-    private mutating func take(_ record: Group, _ words: [NodeID: NodeHeartbeat]) {
+    private mutating func take(_ record: Group, _ heartbeats: [NodeID: NodeHeartbeat]) {
         var group = SimulatedGroup(record.id, voters: record.placements)
         // An operation may be bringing in one more, which is there from these steps on.
-        let bringing = controller.storedOperations.map(\.record).first {
+        let replacement = controller.storedOperations.map(\.record).first {
             $0.group == record.id && $0.work == nil
                 && [.adding, .catchingUp, .swapping, .retracting].contains($0.step)
         }
-        let coming = bringing?.new
+        let incoming = replacement?.new
         var leader: (node: Int, replica: ReplicaID)?
-        for placement in record.placements + (coming.map { [$0] } ?? []) {
+        for placement in record.placements + (incoming.map { [$0] } ?? []) {
             guard let node = model.indexOfNode[placement.node] else { continue }
-            let report = words[placement.node]?.replicas.first { $0.replica == placement.replica }
+            let report = heartbeats[placement.node]?.replicas.first {
+                $0.replica == placement.replica
+            }
             // A failed replica does not exist. A stopped node returns with its data, and a new
             // replica is reported with the next heartbeat.
             guard
                 report.map({ $0.state != .failed })
-                    ?? (!model.nodes[node].isRunning || placement == coming)
+                    ?? (!model.nodes[node].isRunning || placement == incoming)
             else { continue }
             // A replica that is rebuilt on the same node takes the place of the lost one.
             if let lost = model.nodes[node].replica(of: record.id), lost.id != placement.replica {
@@ -67,25 +69,25 @@ extension SimulatedFleet {
             group.term = max(group.term, report.term)
             group.index = max(group.index, report.lastIndex)
             if report.role == .leader, report.isServing { leader = (node, placement.replica) }
-            for member in report.members where member.replica == coming?.replica {
-                guard let coming, member.role == .learner else { continue }
+            for member in report.members where member.replica == incoming?.replica {
+                guard let incoming, member.role == .learner else { continue }
                 let bytes = model.traffic?.bytes(of: record.id) ?? 0
                 let left = member.match == .none ? bytes - min(member.snapshotBytes ?? 0, bytes) : 0
                 group.learners = [
-                    .init(place: coming, copy: model.startCopy(left, at: model.timings?.replica))
+                    .init(place: incoming, copy: model.startCopy(left, at: model.timings?.replica))
                 ]
             }
         }
         // Only a leader reports learners, and the group may currently have none.
-        if let coming, bringing?.step == .catchingUp, group.learners.isEmpty {
+        if let incoming, replacement?.step == .catchingUp, group.learners.isEmpty {
             let copy = model.startCopy(
                 model.traffic?.bytes(of: record.id) ?? 0, at: model.timings?.replica)
-            group.learners = [.init(place: coming, copy: copy)]
+            group.learners = [.init(place: incoming, copy: copy)]
         }
         // It has caught up, and may be a voter already. The controller repeats the change.
-        if let coming, bringing?.step == .swapping, group.learners.isEmpty {
+        if let incoming, replacement?.step == .swapping, group.learners.isEmpty {
             let bytes = model.traffic?.bytes(of: record.id) ?? 0
-            group.learners = [.init(place: coming, copy: .complete(bytes))]
+            group.learners = [.init(place: incoming, copy: .complete(bytes))]
         }
         model.groups.set(group, for: record.id)
         if let leader { model.setLeader(leader.replica, of: record.id, on: leader.node) }

@@ -23,17 +23,17 @@ public struct SimulatedFleet {
     private let settings: ControllerSettings
     private var store = SimulatedMetadata()
     private var waiting: [ControllerEvent] = []
-    private var answered = 0
+    private var responseCount = 0
     private var refusal: DatabaseError?
     private var requestsIssued: UInt64 = 0
     private var connectionsIssued: UInt64 = 0
-    private var beatenAt = Instant.origin
+    private var heartbeatsSentAt = Instant.origin
     /// The wall clock at the origin, in milliseconds since 1970. If nil, the controller gets none.
     private var clockOrigin: UInt64?
     private var clockSentAt = Instant.origin
 
     /// Maps each connection to the index of its node. Its iteration order is never used.
-    private var placeOfConnection: [ConnectionID: Int] = [:]
+    private var indexOfConnection: [ConnectionID: Int] = [:]
 
     public var now: Instant { model.now }
     public var nodes: [SimulatedNode] { model.nodes }
@@ -142,7 +142,7 @@ public struct SimulatedFleet {
     mutating func connect(_ index: Int) {
         connectionsIssued += 1
         model.start(index, incarnation: connectionsIssued)
-        placeOfConnection[model.nodes[index].link] = index
+        indexOfConnection[model.nodes[index].link] = index
     }
 
     /// The current contents of the metadata store.
@@ -240,8 +240,8 @@ public struct SimulatedFleet {
         model.advance(by: time)
         if now - clockSentAt >= .seconds(1) { sendClock() }
         while let winner = model.nextWinner() { beat(winner, "heartbeat of a new leader") }
-        if now - beatenAt >= Self.beatInterval {
-            beatenAt = now
+        if now - heartbeatsSentAt >= Self.beatInterval {
+            heartbeatsSentAt = now
             beat("heartbeat" + during)
         }
         step("tick" + during, .tick)
@@ -255,7 +255,7 @@ public struct SimulatedFleet {
         model.advance(by: time)
         sendClock()
         while let winner = model.nextWinner() { beat(winner, "heartbeat of a new leader") }
-        beatenAt = now
+        heartbeatsSentAt = now
         var receivers: [Int] = []
         for index in model.nodes.indices
         where model.nodes[index].isRunning && !model.nodes[index].isCutOff {
@@ -284,10 +284,10 @@ public struct SimulatedFleet {
     // MARK: Requests
 
     private mutating func request(_ name: String, _ body: TableRequest) {
-        let before = answered
+        let before = responseCount
         requestsIssued += 1
         step(name, .tableRequest(RequestID(requestsIssued), body))
-        while answered == before, failure == nil { pass(milliseconds: 25) }
+        while responseCount == before, failure == nil { pass(milliseconds: 25) }
     }
 
     /// Creates a table and waits for the response.
@@ -342,10 +342,10 @@ public struct SimulatedFleet {
             store.apply(transaction)
             waiting.append(.stored(ticket, store.revision))
         case .admit(let connection, let admission):
-            guard let index = placeOfConnection[connection] else { return }
+            guard let index = indexOfConnection[connection] else { return }
             model.admit(index, as: admission.node, cluster: admission.cluster)
         case .send(let connection, let commands):
-            guard let index = placeOfConnection[connection], model.nodes[index].isRunning,
+            guard let index = indexOfConnection[connection], model.nodes[index].isRunning,
                 !model.nodes[index].isCutOff, !commands.commands.isEmpty,
                 model.accept(commands, on: index)
             else { return }
@@ -359,7 +359,7 @@ public struct SimulatedFleet {
             waiting.append(.outcomes(connection, outcomes))
         case .response(_, let error):
             if let error { failure = "a request was refused: \(error)" }
-            answered += 1
+            responseCount += 1
         case .operationResponse(_, .failure(let error)): refusal = error
         case .resign(let error): failure = "the controller resigned: \(error)"
         case .reject(_, let error): failure = "a node was rejected: \(error)"

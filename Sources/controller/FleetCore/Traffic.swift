@@ -12,7 +12,7 @@ struct Traffic: FleetTraffic {
         var sizes: [ShardReport] = []
         var bytes: UInt64 = 0
         /// Whether its sizes have yet to be reported.
-        var isNews = true
+        var hasUnsentSizes = true
     }
 
     private var shards = SortedRecords<ShardID, Shard>()
@@ -20,7 +20,7 @@ struct Traffic: FleetTraffic {
     /// The shards of each group. Its iteration order is never used.
     private var shardsOf: [GroupID: [ShardID]] = [:]
     /// The cached report of each group, which is discarded when the group changes.
-    private var tales: [GroupID: LeaderReport] = [:]
+    private var leaderReports: [GroupID: LeaderReport] = [:]
     private let transactionalTables: Set<TableID>
     private(set) var requests = Growth()
     private(set) var data = Growth()
@@ -74,29 +74,29 @@ struct Traffic: FleetTraffic {
     mutating func grow(requests: Growth, data: Growth) {
         guard (requests, data) != (self.requests, self.data) else { return }
         (self.requests, self.data) = (requests, data)
-        tales = [:]
+        leaderReports = [:]
     }
 
-    mutating func resendSizes() { tales = [:] }
+    mutating func resendSizes() { leaderReports = [:] }
 
     mutating func follow(_ changes: [MapChange]) {
         for change in changes {
             switch change {
             case .shard(let shard):
-                forgetPlace(of: shard.id)
+                removeFromGroup(of: shard.id)
                 shards.set(shard, for: shard.id)
                 if demands[shard.id] == nil {
                     demands.set(ShardDemand(table: shard.table), for: shard.id)
                 }
                 shardsOf[shard.group, default: []].append(shard.id)
-                tales[shard.group] = nil
+                leaderReports[shard.group] = nil
             case .shardRemoved(let id, _):
-                forgetPlace(of: id)
+                removeFromGroup(of: id)
                 shards.remove(id)
                 demands.remove(id)
             case .tableRemoved(let table):
                 for shard in shards.elements where shard.table == table {
-                    forgetPlace(of: shard.id)
+                    removeFromGroup(of: shard.id)
                     shards.remove(shard.id)
                     demands.remove(shard.id)
                 }
@@ -105,10 +105,10 @@ struct Traffic: FleetTraffic {
         }
     }
 
-    private mutating func forgetPlace(of id: ShardID) {
+    private mutating func removeFromGroup(of id: ShardID) {
         guard let group = shards[id]?.group else { return }
         shardsOf[group]?.removeAll { $0 == id }
-        tales[group] = nil
+        leaderReports[group] = nil
     }
 
     mutating func apply(_ command: ShardCommand) {
@@ -133,26 +133,26 @@ struct Traffic: FleetTraffic {
         demands.set(ShardDemand(table: upper.table), for: neighbour)
     }
 
-    // MARK: What is told
+    // MARK: Reports
 
-    private mutating func tale(of group: GroupID) -> LeaderReport {
-        if let known = tales[group] { return known }
-        var tale = LeaderReport(load: GroupLoad(group: group, reads: 0, writes: 0))
+    private mutating func leaderReport(of group: GroupID) -> LeaderReport {
+        if let known = leaderReports[group] { return known }
+        var report = LeaderReport(load: GroupLoad(group: group, reads: 0, writes: 0))
         for id in shardsOf[group] ?? [] {
             guard let shard = shards[id], let demand = demands[id] else { continue }
             let size = demand.size(of: shard, data)
-            tale.sizes.append(size)
-            tale.bytes += size.bytes
+            report.sizes.append(size)
+            report.bytes += size.bytes
             let load = demand.load(of: shard, requests)
             guard load.operations > 0 || load.cost != .zero else { continue }
-            tale.load.cost += load.cost
-            tale.load.reads += min(load.reads, .max - tale.load.reads)
-            tale.load.writes += min(load.writes, .max - tale.load.writes)
-            tale.busiest.append(load)
+            report.load.cost += load.cost
+            report.load.reads += min(load.reads, .max - report.load.reads)
+            report.load.writes += min(load.writes, .max - report.load.writes)
+            report.busiest.append(load)
         }
-        tale.busiest = Self.busiest(tale.busiest)
-        tales[group] = tale
-        return tale
+        report.busiest = Self.busiest(report.busiest)
+        leaderReports[group] = report
+        return report
     }
 
     private static func busiest(_ loads: [ShardLoad]) -> [ShardLoad] {
@@ -162,9 +162,10 @@ struct Traffic: FleetTraffic {
     }
 
     mutating func load(of node: NodeID, leading groups: [GroupID]) -> LoadReport? {
-        let tales = groups.map { tale(of: $0) }
+        let leaderReports = groups.map { leaderReport(of: $0) }
         var report = LoadReport(
-            groups: tales.map(\.load), shards: Self.busiest(tales.flatMap(\.busiest)))
+            groups: leaderReports.map(\.load),
+            shards: Self.busiest(leaderReports.flatMap(\.busiest)))
         if !transactionalTables.isEmpty {
             report.transactionalTables = report.shards.compactMap { shards[$0.shard]?.table }
                 .filter { transactionalTables.contains($0) }
@@ -176,16 +177,16 @@ struct Traffic: FleetTraffic {
     mutating func takeSizes(of groups: [GroupID]) -> [ShardReport] {
         var news: [ShardReport] = []
         for group in groups {
-            let tale = tale(of: group)
-            guard tale.isNews else { continue }
-            news += tale.sizes
-            tales[group]?.isNews = false
+            let report = leaderReport(of: group)
+            guard report.hasUnsentSizes else { continue }
+            news += report.sizes
+            leaderReports[group]?.hasUnsentSizes = false
         }
         return news
     }
 
     /// The size of the records in a group's shards.
-    mutating func bytes(of group: GroupID) -> UInt64 { tale(of: group).bytes }
+    mutating func bytes(of group: GroupID) -> UInt64 { leaderReport(of: group).bytes }
 
     func bytes(of shard: ShardID) -> UInt64 {
         demands[shard].map { data.of($0.data.amount, in: $0.table) } ?? 0

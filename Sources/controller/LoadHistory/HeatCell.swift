@@ -79,7 +79,7 @@ private struct Run {
     init(limit: UInt64) { self.limit = limit }
 
     /// Adds a cell to the run. Returns false if the cell starts a new run instead.
-    mutating func takes(_ own: UInt64, of table: TableID) -> Bool {
+    mutating func append(_ own: UInt64, of table: TableID) -> Bool {
         let (sum, isOver) = amount.addingReportingOverflow(own)
         let isTaken = self.table == table && !isOver && sum <= limit
         (self.table, amount) = (table, isTaken ? sum : own)
@@ -120,7 +120,7 @@ extension [HeatCell] {
         let amounts = map { (table: $0.table, amount: $0.heat.amount(measure)) }
         let limit = Self.leastLimit { limit in
             var run = Run(limit: limit)
-            return amounts.count { !run.takes($0.amount, of: $0.table) } <= countMax
+            return amounts.count { !run.append($0.amount, of: $0.table) } <= countMax
         }
         var thinned = joined(upTo: limit, measure)
         while thinned.count > countMax { thinned = thinned.withoutSmallTables(measure) }
@@ -147,7 +147,7 @@ extension [HeatCell] {
         var joined: [HeatCell] = []
         var run = Run(limit: limit)
         for cell in self {
-            if run.takes(cell.heat.amount(measure), of: cell.table) {
+            if run.append(cell.heat.amount(measure), of: cell.table) {
                 joined[joined.count - 1].join(cell)
             } else {
                 joined.append(cell)

@@ -87,11 +87,11 @@ struct HeatCells: Hashable, Sendable {
 
         /// Advances to the next cell. Returns false after the last one.
         mutating func next() -> Bool {
-            guard let isThere = try? read() else {
+            guard let hasCell = try? read() else {
                 preconditionFailure(
                     "internal error: load history data failed to decode after validation")
             }
-            return isThere
+            return hasCell
         }
 
         fileprivate mutating func read() throws(DatabaseError) -> Bool {

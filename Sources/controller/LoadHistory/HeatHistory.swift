@@ -141,7 +141,7 @@ public struct HeatHistory: Sendable {
         // Taken out, so that it is changed and not copied.
         var entries = partEntries.removeValue(forKey: column.kind) ?? []
         defer { partEntries[column.kind] = entries }
-        let index = entries.partitioningPlace { $0.column.start >= column.start }
+        let index = entries.partitioningIndex { $0.column.start >= column.start }
         let indexes = entries[index...].prefix { $0.column.start == column.start }.indices
         guard entries[indexes].allSatisfy({ column.isFuller(than: $0.column) }) else { return }
         newestChange += 1
@@ -153,7 +153,7 @@ public struct HeatHistory: Sendable {
     }
 
     private mutating func add(_ column: HeatColumn, now: UInt32) {
-        let first = entries.partitioningPlace { $0.column.end > column.start }
+        let first = entries.partitioningIndex { $0.column.end > column.start }
         let known = entries[first...].prefix { $0.column.start < column.end }
         if let one = known.first?.column {
             let counts =
@@ -274,7 +274,7 @@ extension HeatRecord {
 extension Array {
     /// Returns the index of the first element that satisfies `isSecond`. Precondition: the elements
     /// are partitioned by it.
-    func partitioningPlace(_ isSecond: (Element) -> Bool) -> Int {
+    func partitioningIndex(_ isSecond: (Element) -> Bool) -> Int {
         var (low, high) = (0, count)
         while low < high {
             let middle = (low + high) / 2

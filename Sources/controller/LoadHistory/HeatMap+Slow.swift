@@ -80,7 +80,7 @@ extension HeatMap {
             cells.append((HeatCell(table: one.tableID, range: .all, heat: Heat()), one.minute))
         }
         for shard in shards {
-            var index = sorted.partitioningPlace { one in
+            var index = sorted.partitioningIndex { one in
                 guard one.tableID == shard.table else { return one.tableID > shard.table }
                 return one.key.map { compareBytes($0, shard.range.start) >= 0 } ?? false
             }

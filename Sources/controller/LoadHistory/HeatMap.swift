@@ -115,11 +115,11 @@ public struct HeatMap: Sendable {
         let cells = sheet.parts.thinned(by: .time, countMax: frame.rows)
         guard !cells.isEmpty else { return }
         // Combined small tables have no position on the key axis.
-        let spans = cells.map { sheet.places(of: $0) ?? 0..<0 }
+        let spans = cells.map { sheet.positions(of: $0) ?? 0..<0 }
         // For each place the first row that goes beyond it.
         var rowAt: [Int] = []
         var next = 0
-        for index in 0..<sheet.placeCount {
+        for index in 0..<sheet.positionCount {
             while next < spans.count, spans[next].upperBound <= index { next += 1 }
             rowAt.append(next)
         }

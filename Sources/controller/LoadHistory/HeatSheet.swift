@@ -79,7 +79,7 @@ struct HeatSheet {
     /// Returns the same ranges with all measures, summed over a few columns.
     static func parts(of columns: [HeatCells]) -> [HeatCell] {
         let sheet = HeatSheet(columns.map { (0, $0) }, by: .time)
-        var sums = [Heat](repeating: Heat(), count: sheet.placeCount)
+        var sums = [Heat](repeating: Heat(), count: sheet.positionCount)
         for (piece, cell) in zip(sheet.pieces, columns.flatMap(\.cells)) {
             let (from, to) = (Int(piece.from), Int(piece.to))
             let (part, rest) = cell.heat.shared(by: UInt64(to - from))
@@ -106,14 +106,14 @@ struct HeatSheet {
     }
 
     /// Returns the positions of the cell's bounds on the key axis.
-    func places(of cell: HeatCell) -> Range<Int>? {
+    func positions(of cell: HeatCell) -> Range<Int>? {
         guard let from = marks.known(cell.table, cell.range.start),
             let to = marks.known(cell.table, cell.range.end), ranks[from] < ranks[to]
         else { return nil }
         return Int(ranks[from])..<Int(ranks[to])
     }
 
-    var placeCount: Int { order.count }
+    var positionCount: Int { order.count }
 }
 
 /// Interns cell bounds, and numbers them in order of arrival. Look-ups dominate the cost of a heat

@@ -70,16 +70,16 @@ public struct PartsColumn: Hashable, Sendable {
         }
         // Space that sources with few cells leave unused goes to the others.
         kept.sort { $0.cells.count < $1.cells.count }
-        var room = Self.bytesMax - headBytes
+        var bytesLeft = Self.bytesMax - headBytes
         var writer = ByteWriter()
         var written = 0
         for (index, one) in kept.enumerated() {
-            let cells = HeatCells(one.cells, bytesMax: room / (kept.count - index))
-            guard cells.bytes.count <= room else { continue }
+            let cells = HeatCells(one.cells, bytesMax: bytesLeft / (kept.count - index))
+            guard cells.bytes.count <= bytesLeft else { continue }
             writer.writeRaw(one.head)
             writer.write(UInt16(cells.bytes.count))
             writer.writeRaw(cells.bytes)
-            room -= cells.bytes.count
+            bytesLeft -= cells.bytes.count
             written += 1
         }
         isWhole = written == parts.count

@@ -10,7 +10,7 @@ struct BurstDetector: Sendable {
 
     /// The peak while rising, the trough while falling.
     private var extreme: Int? = 0
-    private var isUpgrading = false
+    private var isRising = false
     private var swings = 0
     private var lastSwing = Instant.origin
     private var longestInterval = Nanoseconds.zero
@@ -25,10 +25,10 @@ struct BurstDetector: Sendable {
         }
         let cost = report.leader
         let (low, high) = (min(cost, extreme ?? cost), max(cost, extreme ?? cost))
-        if cost == (isUpgrading ? high : low) {
+        if cost == (isRising ? high : low) {
             extreme = cost
         } else if high * 2 > low * 3 {
-            isUpgrading.toggle()
+            isRising.toggle()
             extreme = cost
             if swings > 0 { longestInterval = max(longestInterval, now - lastSwing) }
             swings += 1

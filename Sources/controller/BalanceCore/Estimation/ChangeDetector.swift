@@ -60,7 +60,7 @@ struct ChangeDetector: Sendable {
 
     /// Records the nodes' weights, and returns whether they are new. Recently seen ones are not, so
     /// that a flapping node does not end backoffs again and again.
-    private mutating func note(_ weights: [NodeID: Int], now: Instant) -> Bool {
+    private mutating func recordCapacity(_ weights: [NodeID: Int], now: Instant) -> Bool {
         let known = capacities.lastIndex {
             $0.weights == weights && now - $0.seenAt <= Self.capacityMemory
         }
@@ -73,7 +73,7 @@ struct ChangeDetector: Sendable {
     mutating func observe(_ layout: Layout, now: Instant) {
         let present = Dictionary(
             uniqueKeysWithValues: layout.eligible.map { (layout.id($0), layout.nodes[$0].weight) })
-        let isNewCapacity = note(present, now: now)
+        let isNewCapacity = recordCapacity(present, now: now)
         let startedAt = startedAt ?? now
         self.startedAt = startedAt
         guard now - startedAt >= Self.warmUp else { return rebase(on: layout) }

@@ -40,17 +40,17 @@ struct ReceiverSearch {
     /// Returns the possible receivers, best first. Busy groups come last, because they would have
     /// to be waited for. Of the others, those that need no copy come first.
     func receivers() -> [Receiver] {
-        let rooms = layout.eligible.map { (node: $0, room: room(on: $0)) }
-            .filter { $0.node != node && $0.room > 0 && layout.nodes[$0.node].facts.mayLead }
-            .sorted { ($1.room, $0.node) < ($0.room, $1.node) }
+        let spareCosts = layout.eligible.map { (node: $0, spareCost: spareCost(on: $0)) }
+            .filter { $0.node != node && $0.spareCost > 0 && layout.nodes[$0.node].facts.mayLead }
+            .sorted { ($1.spareCost, $0.node) < ($0.spareCost, $1.node) }
         var ranked: [(rank: (Int, Int, Int), receiver: Receiver)] = []
         var leaders = 0
         var followers: Followers?
-        for (leader, room) in rooms where leaders < Self.leadersMax {
+        for (leader, spareCost) in spareCosts where leaders < Self.leadersMax {
             let candidates = candidates(ledBy: leader, &followers)
             if candidates.contains(where: { !isBusy($0) }) { leaders += 1 }
             for var receiver in candidates {
-                receiver.wanted = wanted(by: receiver, room: room)
+                receiver.wanted = wanted(by: receiver, spareCost: spareCost)
                 guard receiver.wanted > 0 else { continue }
                 let gain = shift(receiver.wanted, to: receiver).gain(in: layout)
                 // Every busy group makes the batches of the others smaller.
@@ -73,13 +73,13 @@ struct ReceiverSearch {
         let siblings = layout.nodes[node].groups.filter { sharesDisks(layout.groups[$0]) }
         guard !siblings.contains(where: layout.isIdle) else { return [] }
         let leaders = source.members.filter { member in
-            room(on: member) > 0 && !siblings.contains { layout.groups[$0].leader == member }
+            spareCost(on: member) > 0 && !siblings.contains { layout.groups[$0].leader == member }
         }
-        return leaders.sorted { room(on: $0) > room(on: $1) }.compactMap { leader in
+        return leaders.sorted { spareCost(on: $0) > spareCost(on: $1) }.compactMap { leader in
             var receiver = Receiver(
                 members: source.members, leader: leader, bytesMax: .max,
                 requestsMax: permits.groupRateMax, isHandover: true)
-            receiver.wanted = wanted(by: receiver, room: room(on: leader))
+            receiver.wanted = wanted(by: receiver, spareCost: spareCost(on: leader))
             return receiver.wanted > 0 ? receiver : nil
         }
     }
@@ -100,18 +100,18 @@ struct ReceiverSearch {
 
     // MARK: Amounts
 
-    private func room(on other: Int) -> Int {
+    private func spareCost(on other: Int) -> Int {
         let cost = layout.nodes[other].cost
         guard filling == .share else {
             let level = filling == .level ? layout.target.scaled(1_015) : layout.level(node)
             return layout.cost(atLevel: level, on: other) - cost
         }
         let share = layout.cost(atLevel: layout.leaderTarget, on: other)
-        let room = min(
+        let spareCost = min(
             share - layout.nodes[other].leaderCost,
             layout.cost(atLevel: layout.target, on: other) - layout.nodes[other].leaderCost
                 - followerCost(on: other))
-        return room > share / 8 && excessWithoutSource(on: other) == 0 ? room : 0
+        return spareCost > share / 8 && excessWithoutSource(on: other) == 0 ? spareCost : 0
     }
 
     /// The cost above the target that a node keeps however much the source gives away.
@@ -134,20 +134,20 @@ struct ReceiverSearch {
         }
     }
 
-    private func wanted(by receiver: Receiver, room: Int) -> Int {
+    private func wanted(by receiver: Receiver, spareCost: Int) -> Int {
         let byRate = source.load.leader.scaled(
             receiver.requestsMax, of: max(1, source.load.requests))
         if filling == .share {
             let share = layout.cost(atLevel: layout.leaderTarget, on: node)
             let excess = layout.nodes[node].leaderCost - share
-            return excess > share / 8 ? min(room, excess, byRate) : 0
+            return excess > share / 8 ? min(spareCost, excess, byRate) : 0
         }
         let whole = shift(source.load.leader, to: receiver)
         guard whole[node] < 0 else { return 0 }
         let aim = layout.target.scaled(Thresholds.aim)
         let excess = layout.nodes[node].cost - layout.cost(atLevel: aim, on: node)
         let fitting =
-            whole[receiver.leader] > 0 ? room.scaled(1_000, of: whole[receiver.leader]) : 1_000
+            whole[receiver.leader] > 0 ? spareCost.scaled(1_000, of: whole[receiver.leader]) : 1_000
         let share = min(
             1_000, whole.bestShare(in: layout), excess.scaled(1_000, of: -whole[node]), fitting)
         return min(source.load.leader.scaled(share), byRate)
@@ -181,15 +181,15 @@ struct ReceiverSearch {
         guard group.id != source.id, group.facts.kind == source.facts.kind, group.leader != nil,
             group.leader == leader || mayChangeLeader && !group.facts.isBusy,
             // A busy group may have room again when its operation ends: that is no reason for a new one.
-            let room = group.facts.freeSpace ?? (group.facts.isBusy ? .max : nil),
-            room
+            let freeSpace = group.facts.freeSpace ?? (group.facts.isBusy ? .max : nil),
+            freeSpace
                 >= source.facts.bytes.scaled(
                     layout.target / 16, of: max(layout.target, source.load.leader))
         else { return nil }
         let requests = permits.groupRateMax - group.load.requests
         guard requests > permits.groupRateMax / 10 else { return nil }
         return Receiver(
-            group: index, members: group.members, leader: leader, bytesMax: room,
+            group: index, members: group.members, leader: leader, bytesMax: freeSpace,
             requestsMax: requests, isHandover: sharesDisks(group))
     }
 

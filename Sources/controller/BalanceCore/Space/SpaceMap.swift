@@ -53,7 +53,7 @@ public struct SpaceMap: Sendable {
 
     /// Changes the map as if a replica had arrived on the node.
     mutating func assume(_ group: GroupID, from: NodeID, to: NodeID) {
-        guard let index = roomiest(on: to) else { return }
+        guard let index = emptiestVolume(on: to) else { return }
         volumes[index] = volumes[index].adding(footprint(of: group, on: from))
     }
 
@@ -76,7 +76,7 @@ public struct SpaceMap: Sendable {
         volume(of: group, on: node)?.stored(records(of: group)) ?? records(of: group)
     }
 
-    private func roomiest(on node: NodeID) -> Int? {
+    private func emptiestVolume(on node: NodeID) -> Int? {
         byNode[node]?.max { headroom(of: volumes[$0]) < headroom(of: volumes[$1]) }
     }
 
@@ -91,7 +91,7 @@ public struct SpaceMap: Sendable {
     }
 
     func headroom(on node: NodeID) -> Int {
-        roomiest(on: node).map { headroom(of: volumes[$0]) } ?? .max
+        emptiestVolume(on: node).map { headroom(of: volumes[$0]) } ?? .max
     }
 
     /// The bytes of shards that the group can take without crowding one of its disks.

@@ -31,8 +31,8 @@ public struct AuditTrail: Sendable {
     public func fault(since anchor: AuditAnchor?, hash: (Bytes) -> Bytes) -> String? {
         if let unreadable { return unreadable }
         var next = head.first
-        var seal = entries.first?.previous ?? head.chainHash
-        if let anchor, anchor.number + 1 == head.first, anchor.chainHash != seal {
+        var chainHash = entries.first?.previous ?? head.chainHash
+        if let anchor, anchor.number + 1 == head.first, anchor.chainHash != chainHash {
             return "entry \(anchor.number) does not match the recorded head hash"
         }
         for entry in entries {
@@ -40,7 +40,7 @@ public struct AuditTrail: Sendable {
                 return entry.number < next
                     ? "entry \(entry.number) is out of order" : "entry \(next) is missing"
             }
-            guard entry.previous == seal else {
+            guard entry.previous == chainHash else {
                 return
                     "the hash chain is broken between entry \(next - 1) and entry \(entry.number)"
             }
@@ -50,11 +50,11 @@ public struct AuditTrail: Sendable {
             if let anchor, anchor.number == entry.number, anchor.chainHash != entry.chainHash {
                 return "entry \(entry.number) does not match the recorded head hash"
             }
-            seal = entry.chainHash
+            chainHash = entry.chainHash
             next += 1
         }
         guard next == head.next else { return "entry \(next) is missing" }
-        guard seal == head.chainHash else {
+        guard chainHash == head.chainHash else {
             return "the newest entry does not match the stored head hash"
         }
         if let anchor, anchor.number >= next {
@@ -81,7 +81,7 @@ public struct AuditAnchor: Hashable, Sendable {
         // The numbers before and after the entry's must not overflow.
         guard parts.count == 2, let number = UInt64(parts[0]), (1..<UInt64.max).contains(number),
             parts[1].utf8.count == 2 * AuditEntry.sealBytes,
-            let seal = Self.bytes(hexadecimal: parts[1])
+            let chainHash = Self.bytes(hexadecimal: parts[1])
         else {
             throw DatabaseError(
                 .invalidRequest,
@@ -89,7 +89,7 @@ public struct AuditAnchor: Hashable, Sendable {
                     + "hash), as printed by kvctl audit verify")
         }
         self.number = number
-        self.chainHash = seal
+        self.chainHash = chainHash
     }
 
     /// The text of the newest entry; nil while there is none.

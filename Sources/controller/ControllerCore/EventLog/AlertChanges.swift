@@ -22,17 +22,17 @@ struct AlertChanges: Sendable {
     private static let countMax = 200
 
     /// The firing alerts, each with the number of the decision that logged it. Its iteration order is never used.
-    private var told: [String: UInt64] = [:]
+    private var loggedAs: [String: UInt64] = [:]
 
     /// Resumes from the decision log of earlier controllers, so that no alert is logged twice.
     init(_ decisions: [Decision]) {
         for decision in decisions {
             switch decision.kind {
             case .alert:
-                if case .alert(let name, _) = decision.event { told[name] = decision.number }
+                if case .alert(let name, _) = decision.event { loggedAs[name] = decision.number }
             case .relief:
-                if let known = told.first(where: { $0.value == decision.cause }) {
-                    told[known.key] = nil
+                if let known = loggedAs.first(where: { $0.value == decision.cause }) {
+                    loggedAs[known.key] = nil
                 }
             default: break
             }
@@ -47,10 +47,10 @@ struct AlertChanges: Sendable {
             // contain too.
             let name = alert.name.replacing(": ", with: ":\u{A0}")
             let event = ClusterEvent.alert(name: name, summary: alert.summary)
-            if alert.isFiring, told[name] == nil, told.count < Self.countMax {
-                told[name] = next + UInt64(news.count)
+            if alert.isFiring, loggedAs[name] == nil, loggedAs.count < Self.countMax {
+                loggedAs[name] = next + UInt64(news.count)
                 news.append(.found(event, alert.links))
-            } else if !alert.isFiring, let number = told.removeValue(forKey: name) {
+            } else if !alert.isFiring, let number = loggedAs.removeValue(forKey: name) {
                 news.append(.over(event, alert.links, told: number))
             }
         }

@@ -15,7 +15,7 @@ struct DaemonChanges: Sendable {
         var isUp = false
         /// The program version, or empty if it is unknown.
         var version = ""
-        var pace = LogThrottle(longest: .seconds(600))
+        var throttle = LogThrottle(longest: .seconds(600))
     }
 
     /// The state of each daemon. It is used only for look-up, so its order does not matter.
@@ -35,13 +35,13 @@ struct DaemonChanges: Sendable {
             var one = known[key] ?? Known()
             let isUp = up.contains(key)
             let version = isUp && !daemon.version.isEmpty ? daemon.version : one.version
-            let isOther = !one.version.isEmpty && version != one.version
+            let isNewVersion = !one.version.isEmpty && version != one.version
             if isSettling {
                 (one.isUp, one.version) = (isUp, version)
-            } else if isUp != one.isUp || isOther {
-                if one.pace.allows(now) {
+            } else if isUp != one.isUp || isNewVersion {
+                if one.throttle.allows(now) {
                     news.append(Self.words(key, from: one, isUp: isUp, version))
-                    one.pace.told(now)
+                    one.throttle.told(now)
                     (one.isUp, one.version) = (isUp, version)
                 }
             } else {
@@ -59,10 +59,10 @@ struct DaemonChanges: Sendable {
         let kind = "\(key.kind)"
         let name = key.name.hasPrefix(kind) ? key.name : "\(kind) \(key.name)"
         guard isUp else { return "\(name) disconnected" }
-        let isOther = !before.version.isEmpty && version != before.version
+        let isNewVersion = !before.version.isEmpty && version != before.version
         let runs =
             version.isEmpty
-            ? "" : "runs \(version)" + (isOther ? " now, was \(before.version)" : "")
+            ? "" : "runs \(version)" + (isNewVersion ? " now, was \(before.version)" : "")
         return before.isUp
             ? "\(name) \(runs)" : "\(name) connected" + (runs.isEmpty ? "" : " and \(runs)")
     }

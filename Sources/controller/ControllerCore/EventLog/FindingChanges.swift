@@ -35,13 +35,13 @@ struct FindingChanges: Sendable {
         var code: String
         var text: String
         /// Whether the finding is currently present, and since when it has been in that state.
-        var isThere = true
+        var isPresent = true
         var since: Instant
         /// The number of the decision that logged the finding, or 0 if none has.
-        var told: UInt64 = 0
+        var loggedAs: UInt64 = 0
         /// Whether the finding was logged earlier, and then logged as resolved.
-        var wasOver = false
-        var pace = LogThrottle(longest: .seconds(600))
+        var wasResolved = false
+        var throttle = LogThrottle(longest: .seconds(600))
     }
 
     private static let patience = Nanoseconds.seconds(10)
@@ -66,7 +66,7 @@ struct FindingChanges: Sendable {
                 ?? Identity.legacy(code: code, LegacyEvents.identity(ofFinding: text))
             var one = Known(
                 identity: identity, links: decision.links, code: code, text: text, since: .origin)
-            one.told = decision.number
+            one.loggedAs = decision.number
             known.append(one)
         }
     }
@@ -74,35 +74,35 @@ struct FindingChanges: Sendable {
     /// Returns the changes to log, given all current findings, numbered consecutively from `next`.
     mutating func news(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
-        var places: [Identity: Int] = [:]
+        var indexes: [Identity: Int] = [:]
         var counts: [String: (open: Int, all: Int)] = [:]
         for (index, one) in known.enumerated() {
-            places[one.identity] = index
+            indexes[one.identity] = index
             counts[one.code, default: (0, 0)].all += 1
-            if one.isThere || one.told != 0 { counts[one.code, default: (0, 0)].open += 1 }
+            if one.isPresent || one.loggedAs != 0 { counts[one.code, default: (0, 0)].open += 1 }
         }
         var found: Set<Int> = []
         let legacyCodes = Set(known.filter { $0.links == nil }.map(\.code))
         for finding in findings {
             let text = finding.text
             let identity = Identity.linked(code: finding.code, finding.links.primary)
-            if places[identity] == nil, legacyCodes.contains(finding.code),
-                let index = places.removeValue(
+            if indexes[identity] == nil, legacyCodes.contains(finding.code),
+                let index = indexes.removeValue(
                     forKey: .legacy(code: finding.code, LegacyEvents.identity(ofFinding: text)))
             {
                 known[index].identity = identity
                 known[index].links = finding.links
-                places[identity] = index
+                indexes[identity] = index
             }
             let (open, all) = counts[finding.code] ?? (0, 0)
-            if let index = places[identity] {
+            if let index = indexes[identity] {
                 // The resolution repeats what was logged.
-                if found.insert(index).inserted, known[index].told == 0 {
+                if found.insert(index).inserted, known[index].loggedAs == 0 {
                     known[index].text = text
                     known[index].links = finding.links
                 }
             } else if open < Self.countMax, all < Self.rememberedMax {
-                places[identity] = known.count
+                indexes[identity] = known.count
                 counts[finding.code] = (open + 1, all + 1)
                 found.insert(known.count)
                 known.append(
@@ -113,23 +113,23 @@ struct FindingChanges: Sendable {
         }
         var news: [News] = []
         for index in known.indices {
-            let isThere = found.contains(index)
-            if known[index].isThere != isThere {
-                (known[index].isThere, known[index].since) = (isThere, now)
+            let isPresent = found.contains(index)
+            if known[index].isPresent != isPresent {
+                (known[index].isPresent, known[index].since) = (isPresent, now)
             }
             let one = known[index]
-            guard isThere != (one.told != 0), now - one.since >= Self.patience,
-                one.pace.allows(now)
+            guard isPresent != (one.loggedAs != 0), now - one.since >= Self.patience,
+                one.throttle.allows(now)
             else { continue }
-            known[index].told = isThere ? next + UInt64(news.count) : 0
-            if !isThere { known[index].wasOver = true }
-            known[index].pace.told(now)
+            known[index].loggedAs = isPresent ? next + UInt64(news.count) : 0
+            if !isPresent { known[index].wasResolved = true }
+            known[index].throttle.told(now)
             let event = ClusterEvent.finding(code: one.code, message: one.text)
             news.append(
-                isThere ? .found(event, one.links) : .over(event, one.links, told: one.told))
+                isPresent ? .found(event, one.links) : .over(event, one.links, told: one.loggedAs))
         }
         known.removeAll {
-            !$0.isThere && $0.told == 0 && (!$0.wasOver || now - $0.since >= Self.memory)
+            !$0.isPresent && $0.loggedAs == 0 && (!$0.wasResolved || now - $0.since >= Self.memory)
         }
         return news
     }

@@ -38,7 +38,7 @@ struct LeaderChanges: Sendable {
     private var changes: [LeaderChange] = []
     private var firstAt = Instant.origin
     private var lastAt = Instant.origin
-    private var pace = LogThrottle(longest: .seconds(30))
+    private var throttle = LogThrottle(longest: .seconds(30))
 
     /// Records that a group has a new leader.
     mutating func record(_ change: LeaderChange, now: Instant) {
@@ -59,7 +59,7 @@ struct LeaderChanges: Sendable {
 
     /// Returns the changes to log now, grouped by former leader, reason and time, or none while more may come.
     mutating func takeSettled(now: Instant) -> [[LeaderChange]] {
-        guard !changes.isEmpty, pace.allows(now),
+        guard !changes.isEmpty, throttle.allows(now),
             now - lastAt >= Self.quiet || now - firstAt >= Self.patience
         else { return [] }
         var lists: [[LeaderChange]] = []
@@ -73,7 +73,7 @@ struct LeaderChanges: Sendable {
             if let index { lists[index].append(change) } else { lists.append([change]) }
         }
         changes.removeAll()
-        pace.told(now)
+        throttle.told(now)
         return lists
     }
 }

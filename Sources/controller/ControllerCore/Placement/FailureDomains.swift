@@ -53,8 +53,10 @@ public struct FailureDomains: Sendable {
                 guard own.count(where: { $0 == index }) > tolerated,
                     own.firstIndex(of: index) == position, let domain = parts[index].domain
                 else { return nil }
-                let room = parts.prefix(nodes.count).reduce(0) { $0 + min($1.nodes, tolerated) }
-                return (domain, room >= nodes.count)
+                let safeReplicas = parts.prefix(nodes.count).reduce(0) {
+                    $0 + min($1.nodes, tolerated)
+                }
+                return (domain, safeReplicas >= nodes.count)
             }
         }
     }

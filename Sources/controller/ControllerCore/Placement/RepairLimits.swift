@@ -18,7 +18,7 @@ struct RepairLimits: Sendable {
     /// do not count: full disks still serve, and only removing replicas helps them.
     init(_ nodes: some Sequence<NodeStatus>, lostMax: UInt64) {
         var silent = 0
-        var ill = 0
+        var degraded = 0
         var count = 0
         var disks = (lost: 0, count: 0)
         // For look-up and counting only.
@@ -28,7 +28,7 @@ struct RepairLimits: Sendable {
                 !node.isLive || node.loopDegradation?.isFading == false
                 || node.probation.isReplacementDue
             count += 1
-            if !node.isLive { silent += 1 } else if isLost { ill += 1 }
+            if !node.isLive { silent += 1 } else if isLost { degraded += 1 }
             if !node.record.zone.isEmpty {
                 zones[node.record.zone] = isLost && zones[node.record.zone] ?? true
             }
@@ -40,19 +40,19 @@ struct RepairLimits: Sendable {
                         && node.diskDegradations[index].map { !$0.isFull && !$0.isFading } == true
             }
         }
-        let state = ill == 0 ? "lost" : silent == 0 ? "ill" : "lost or degraded"
+        let state = degraded == 0 ? "lost" : silent == 0 ? "ill" : "lost or degraded"
         let lostZones = zones.values.count { $0 }
-        brake(silent + ill, of: count, lostMax) { "\($0) % of the nodes are \(state)" }
-        brake(disks.lost, of: disks.count, lostMax) {
+        limit(silent + degraded, of: count, lostMax) { "\($0) % of the nodes are \(state)" }
+        limit(disks.lost, of: disks.count, lostMax) {
             "\($0) % of the disks are slow or failed"
         }
-        brake(lostZones, of: zones.count, lostMax) { _ in
+        limit(lostZones, of: zones.count, lostMax) { _ in
             "\(lostZones) of \(zones.count) zones are lost"
         }
     }
 
     /// Slows or stops repair if `lost` of `count` is too large a share. A single loss never does.
-    private mutating func brake(
+    private mutating func limit(
         _ lost: Int, of count: Int, _ lostMax: UInt64, _ words: (Int) -> String
     ) {
         guard lost > 1, pace != .stopped else { return }

@@ -32,24 +32,24 @@ enum ShardPlanner {
         var extra = virtualRanges % sorted.count
         // The groups that hold most now get the shares that are one larger.
         let held = sorted.map { group in current.count { $0 == group } }
-        var room = [Int](repeating: base, count: sorted.count)
+        var openSlots = [Int](repeating: base, count: sorted.count)
         for index in sorted.indices.sorted(by: { (held[$1], $0) < (held[$0], $1) }) where extra > 0
         {
-            room[index] += 1
+            openSlots[index] += 1
             extra -= 1
         }
         var assignment = [GroupID?](repeating: nil, count: virtualRanges)
         for range in 0..<min(current.count, virtualRanges) {
             guard let group = current[range], let index = sorted.firstIndex(of: group),
-                room[index] > 0
+                openSlots[index] > 0
             else { continue }
-            room[index] -= 1
+            openSlots[index] -= 1
             assignment[range] = group
         }
         return assignment.indices.map { range in
             if let group = assignment[range] { return group }
             var best: (weight: UInt64, index: Int)?
-            for index in sorted.indices where room[index] > 0 {
+            for index in sorted.indices where openSlots[index] > 0 {
                 let weight = SeededRandom.mix(
                     UInt64(sorted[index].rawValue) << 32 | UInt64(range) &+ 0x9E37_79B9)
                 if best == nil || weight > best!.weight { best = (weight, index) }
@@ -57,7 +57,7 @@ enum ShardPlanner {
             guard let best else {
                 preconditionFailure("internal error: the planned shard counts do not add up")
             }
-            room[best.index] -= 1
+            openSlots[best.index] -= 1
             return sorted[best.index]
         }
     }

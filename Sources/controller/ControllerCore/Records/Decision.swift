@@ -73,7 +73,7 @@ public struct Decision: Hashable, Sendable {
     }
 
     /// Whether the entry uses fields that need format version 3.
-    private var saysMore: Bool {
+    private var needsVersion3: Bool {
         kind != .decision || !groups.isEmpty || !table.isEmpty || cause != 0
     }
 
@@ -85,7 +85,7 @@ public struct Decision: Hashable, Sendable {
         writer.write(operation)
         writer.write(shard)
         writer.write(text)
-        guard saysMore || check != nil || storedEvent != nil else { return }
+        guard needsVersion3 || check != nil || storedEvent != nil else { return }
         writer.write(kind.rawValue | (storedEvent == nil ? 0 : Self.eventFlag))
         writer.write(list: groups) { writer, group in writer.write(group) }
         writer.write(table)

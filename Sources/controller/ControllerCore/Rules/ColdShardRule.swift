@@ -10,7 +10,7 @@ import ShardCore
 
 struct ColdShardRule: Rule {
     /// A boundary between two shards that a split has made.
-    private struct Seam: Hashable, Sendable {
+    private struct Boundary: Hashable, Sendable {
         var lower: ShardID
         var upper: ShardID
     }
@@ -23,39 +23,41 @@ struct ColdShardRule: Rule {
     }
 
     /// The most boundaries that one evaluation checks.
-    private static let seamsMax = 256
+    private static let boundariesMax = 256
     /// Two shards are cold if their combined load is below `split.rate` divided by this.
     private static let coldPart: UInt64 = 10
 
     /// In milliseconds: how long two shards still count as cold without reports, as during a
     /// failover, and how often their cold state is stored.
     private static let coldGapMax: UInt64 = 1_200_000
-    private static let coldNoteInterval: UInt64 = 600_000
+    private static let storeInterval: UInt64 = 600_000
 
     /// The boundaries to check, in order of table and key.
-    private var seams: [Seam] = []
-    private var areSeamsStale = true
-    /// The index in `seams` that was checked last.
+    private var boundaries: [Boundary] = []
+    private var areBoundariesStale = true
+    /// The index in `boundaries` that was checked last.
     private var cursor = 0
     /// The boundaries whose two shards have been cold without a break, by the ID of the upper shard.
-    private var coldSeams = SortedRecords<ShardID, ColdBoundary>()
+    private var coldBoundaries = SortedRecords<ShardID, ColdBoundary>()
 
     init(stored: [ColdBoundary] = []) {
-        for seam in stored { coldSeams.set(seam, for: seam.upper) }
+        for boundary in stored { coldBoundaries.set(boundary, for: boundary.upper) }
     }
 
-    mutating func historiesChanged() { areSeamsStale = true }
+    mutating func historiesChanged() { areBoundariesStale = true }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
         // Histories change when an operation's end is decided, shards only once that is stored.
-        if case .operationEnded(let record) = event, record.work != nil { areSeamsStale = true }
+        if case .operationEnded(let record) = event, record.work != nil {
+            areBoundariesStale = true
+        }
     }
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         // Without a wall clock no time passes.
         guard cluster.clock != nil else { return [] }
         var transaction = MetadataTransaction()
-        var proposals = watchSeams(&transaction, in: cluster).map { [$0] } ?? []
+        var proposals = checkBoundaries(&transaction, in: cluster).map { [$0] } ?? []
         if !transaction.changes.isEmpty {
             proposals.append(Proposal(action: .persist(transaction)))
         }
@@ -63,24 +65,24 @@ struct ColdShardRule: Rule {
     }
 
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
-        guard proposed.rule == .coldShards, let work = proposed.work, !areSeamsStale else {
+        guard proposed.rule == .coldShards, let work = proposed.work, !areBoundariesStale else {
             return nil
         }
-        let seam = Seam(lower: work.shard, upper: work.neighbour)
-        guard seams.contains(seam) else { return "the shards are no longer adjacent" }
-        guard cluster.shards[seam.upper]?.epoch == work.neighbourEpoch else {
-            return "shard \(seam.upper) has changed"
+        let boundary = Boundary(lower: work.shard, upper: work.neighbour)
+        guard boundaries.contains(boundary) else { return "the shards are no longer adjacent" }
+        guard cluster.shards[boundary.upper]?.epoch == work.neighbourEpoch else {
+            return "shard \(boundary.upper) has changed"
         }
-        if isWarm(seam, in: cluster) { return "the shards are in use again" }
-        return mode(for: seam, in: cluster).objectionToProposals
+        if isWarm(boundary, in: cluster) { return "the shards are in use again" }
+        return mode(for: boundary, in: cluster).objectionToProposals
     }
 
     /// Returns the mode for merging at this boundary. By default, a merge needs no approval if it undoes
     /// nothing that an operator did, and if the controller may split again when the load returns.
-    private func mode(for seam: Seam, in cluster: any ClusterView) -> RuleMode {
+    private func mode(for boundary: Boundary, in cluster: any ClusterView) -> RuleMode {
         guard cluster.runtime.explicit(.mergeCold) == nil, cluster.mode(of: .hotShard) == .auto,
-            cluster.histories[seam.upper]?.isCutAutomatically == true,
-            let lower = cluster.shards[seam.lower], let upper = cluster.shards[seam.upper],
+            cluster.histories[boundary.upper]?.isCutAutomatically == true,
+            let lower = cluster.shards[boundary.lower], let upper = cluster.shards[boundary.upper],
             // The homes differ once an operator has moved one side away.
             cluster.home(of: lower) == cluster.home(of: upper)
         else { return cluster.mode(of: .coldShards) }
@@ -88,47 +90,48 @@ struct ColdShardRule: Rule {
     }
 
     /// Checks the next seams, and proposes at most one merge.
-    private mutating func watchSeams(
+    private mutating func checkBoundaries(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) -> Proposal? {
         guard cluster.mode(of: .coldShards) != .off else {
-            for seam in coldSeams.elements { forget(seam, in: &transaction) }
+            for boundary in coldBoundaries.elements { forget(boundary, in: &transaction) }
             return nil
         }
-        if areSeamsStale { findSeams(&transaction, in: cluster) }
-        guard !seams.isEmpty else { return nil }
+        if areBoundariesStale { findBoundaries(&transaction, in: cluster) }
+        guard !boundaries.isEmpty else { return nil }
         let at = cluster.wallClock(cluster.now)
-        for _ in 0..<min(Self.seamsMax, seams.count) {
-            cursor = (cursor + 1) % seams.count
-            let seam = seams[cursor]
-            var known = coldSeams[seam.upper]
+        for _ in 0..<min(Self.boundariesMax, boundaries.count) {
+            cursor = (cursor + 1) % boundaries.count
+            let boundary = boundaries[cursor]
+            var known = coldBoundaries[boundary.upper]
             if let cold = known, max(passed(cold.seen, at), passed(at, cold.seen)) > Self.coldGapMax
             {
                 forget(cold, in: &transaction)
                 known = nil
             }
-            guard let usage = usage(of: seam, in: cluster) else { continue }
+            guard let usage = usage(of: boundary, in: cluster) else { continue }
             guard isCold(usage, in: cluster) else {
                 if let known { forget(known, in: &transaction) }
                 continue
             }
-            var cold = known ?? ColdBoundary(seam.upper, since: at)
+            var cold = known ?? ColdBoundary(boundary.upper, since: at)
             cold.seen = at
-            if passed(max(cold.stored, cold.since), at) >= Self.coldNoteInterval {
+            if passed(max(cold.stored, cold.since), at) >= Self.storeInterval {
                 cold.stored = at
-                transaction.put(StoreKey.cold(seam.upper)) { cold.encode(into: &$0) }
+                transaction.put(StoreKey.cold(boundary.upper)) { cold.encode(into: &$0) }
             }
-            coldSeams.set(cold, for: seam.upper)
+            coldBoundaries.set(cold, for: boundary.upper)
             guard passed(cold.since, at) >= cluster.runtime.time(.mergeSustain).count / 1_000_000
             else { continue }
-            let mode = mode(for: seam, in: cluster)
+            let mode = mode(for: boundary, in: cluster)
             // A proposal for an adjacent seam must not hold up a merge that needs no approval.
-            guard mode == .auto || !isProposed(near: seam, in: cluster),
-                cluster.hasFreeSlot(in: mode), !cluster.isRefused(.coldShards, .shard(seam.lower)),
-                isRested(seam, in: cluster)
+            guard mode == .auto || !isProposed(near: boundary, in: cluster),
+                cluster.hasFreeSlot(in: mode),
+                !cluster.isRefused(.coldShards, .shard(boundary.lower)),
+                isUndisturbed(boundary, in: cluster)
             else { continue }
             // One plan per evaluation: each walks over all shards.
-            return join(seam, usage, mode: mode, in: cluster)
+            return join(boundary, usage, mode: mode, in: cluster)
         }
         return nil
     }
@@ -139,51 +142,53 @@ struct ColdShardRule: Rule {
     private mutating func forget(
         _ cold: ColdBoundary, in transaction: inout MetadataTransaction
     ) {
-        coldSeams.remove(cold.upper)
+        coldBoundaries.remove(cold.upper)
         guard cold.stored != 0 else { return }
         transaction.changes.removeAll { $0.key == StoreKey.cold(cold.upper) }
         transaction.changes.append(.delete(key: StoreKey.cold(cold.upper)))
     }
 
     private func join(
-        _ seam: Seam, _ usage: Usage, mode: RuleMode, in cluster: any ClusterView
+        _ boundary: Boundary, _ usage: Usage, mode: RuleMode, in cluster: any ClusterView
     ) -> Proposal? {
-        guard let lower = cluster.shards[seam.lower] else { return nil }
+        guard let lower = cluster.shards[boundary.lower] else { return nil }
         let sustain = RuntimeSetting.mergeSustain
         let text =
-            "\(cluster.title(of: lower)) and its right neighbour \(seam.upper), created by a "
+            "\(cluster.title(of: lower)) and its right neighbour \(boundary.upper), created by a "
             + "split, have the load of \(Controller.counted(usage.load)) small reads/s and "
             + "\(quantity(usage.bytes)) together, and were cold for "
             + "\(sustain.write(cluster.runtime[sustain]))"
         do throws(DatabaseError) {
-            if let obstacle = obstacle(toMerge: seam, into: lower.group, in: cluster) {
+            if let obstacle = obstacle(toMerge: boundary, into: lower.group, in: cluster) {
                 throw DatabaseError(.refused, obstacle)
             }
-            let plan = try cluster.plan(mergeOf: seam.lower, now: cluster.now)
+            let plan = try cluster.plan(mergeOf: boundary.lower, now: cluster.now)
             if let objection = cluster.balancingKeyspace.objection(to: plan.work) {
                 throw DatabaseError(.refused, objection)
             }
             return Proposal(action: .shards(plan), origin: .coldShards, mode: mode, reason: text)
         } catch {
             return Proposal(
-                action: .refusal(.shard(seam.lower)), origin: .coldShards,
+                action: .refusal(.shard(boundary.lower)), origin: .coldShards,
                 reason: text + "; \(error.message)")
         }
     }
 
-    private func obstacle(toMerge seam: Seam, into group: GroupID, in cluster: any ClusterView)
+    private func obstacle(
+        toMerge boundary: Boundary, into group: GroupID, in cluster: any ClusterView
+    )
         -> String?
     {
-        let (rules, source) = (cluster.rules, cluster.shards[seam.upper]?.group ?? group)
-        let merge = LayoutChange.merge(cluster.load(of: seam.upper), from: source, to: group)
+        let (rules, source) = (cluster.rules, cluster.shards[boundary.upper]?.group ?? group)
+        let merge = LayoutChange.merge(cluster.load(of: boundary.upper), from: source, to: group)
         return (source == group ? nil : rules.repair.pauseReason)
             ?? rules.balancing.balancer.planner.objection(to: merge)
             ?? rules.largeGroups.obstacle(toMergeIn: group, in: cluster)
     }
 
     /// Whether both sides are known to have clearly more requests or bytes than cold ones.
-    private func isWarm(_ seam: Seam, in cluster: any ClusterView) -> Bool {
-        guard let usage = usage(of: seam, in: cluster) else { return false }
+    private func isWarm(_ boundary: Boundary, in cluster: any ClusterView) -> Bool {
+        guard let usage = usage(of: boundary, in: cluster) else { return false }
         return usage.load * Self.coldPart / 2 >= cluster.runtime[.splitRate]
             || usage.bytes / 2 > cluster.runtime[.mergeBytes]
     }
@@ -194,23 +199,24 @@ struct ColdShardRule: Rule {
     }
 
     /// Returns the combined load and size of the boundary's two shards, or nil if either is unknown.
-    private func usage(of seam: Seam, in cluster: any ClusterView) -> Usage? {
-        guard let lower = cluster.shards[seam.lower], let upper = cluster.shards[seam.upper],
+    private func usage(of boundary: Boundary, in cluster: any ClusterView) -> Usage? {
+        guard let lower = cluster.shards[boundary.lower],
+            let upper = cluster.shards[boundary.upper],
             let one = loadMax(of: lower, in: cluster), let other = loadMax(of: upper, in: cluster),
             let low = cluster.shards.count(of: lower), let high = cluster.shards.count(of: upper)
         else { return nil }
         return Usage(load: one + other, bytes: low.bytes + high.bytes)
     }
 
-    private func isProposed(near seam: Seam, in cluster: any ClusterView) -> Bool {
+    private func isProposed(near boundary: Boundary, in cluster: any ClusterView) -> Bool {
         cluster.isProposed(.coldShards) {
-            $0.work?.names(seam.lower) == true || $0.work?.names(seam.upper) == true
+            $0.work?.names(boundary.lower) == true || $0.work?.names(boundary.upper) == true
         }
     }
 
     /// Whether neither operations nor an operator have touched the two shards for long enough.
-    private func isRested(_ seam: Seam, in cluster: any ClusterView) -> Bool {
-        for id in [seam.lower, seam.upper] {
+    private func isUndisturbed(_ boundary: Boundary, in cluster: any ClusterView) -> Bool {
+        for id in [boundary.lower, boundary.upper] {
             guard let shard = cluster.shards[id], cluster.hasCooledDown(id, for: .mergeQuiet),
                 cluster.operations.working(on: id) == nil, !cluster.operations.isBusy(shard.group),
                 cluster.stopped(
@@ -240,27 +246,27 @@ struct ColdShardRule: Rule {
     }
 
     /// Finds the boundaries that splits created, sorted by table and key.
-    private mutating func findSeams(
+    private mutating func findBoundaries(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) {
-        areSeamsStale = false
+        areBoundariesStale = false
         var own = cluster.histories.elements.compactMap { cluster.shards[$0.shard] }
         own.sort { left, right in
             left.table == right.table
                 ? compareBytes(left.range.start, right.range.start) < 0 : left.table < right.table
         }
-        var seams: [Seam] = []
+        var boundaries: [Boundary] = []
         for (lower, upper) in zip(own, own.dropFirst())
         where lower.table == upper.table && lower.range.end == upper.range.start {
             guard cluster.histories[upper.id]?.isCut == true else { continue }
-            seams.append(Seam(lower: lower.id, upper: upper.id))
+            boundaries.append(Boundary(lower: lower.id, upper: upper.id))
         }
-        let uppers = seams.map(\.upper).sorted()
+        let uppers = boundaries.map(\.upper).sorted()
         var next = uppers[...]
-        for cold in coldSeams.elements {
+        for cold in coldBoundaries.elements {
             next = next.drop { $0 < cold.upper }
             if next.first != cold.upper { forget(cold, in: &transaction) }
         }
-        self.seams = seams
+        self.boundaries = boundaries
     }
 }

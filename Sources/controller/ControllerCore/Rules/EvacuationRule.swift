@@ -28,11 +28,11 @@ struct EvacuationRule: Rule {
         guard !unfit.isEmpty else { return [] }
         sent = SortedRecords()
         // Silent nodes are no reason to stay: a group moves its leader only with a responsive majority.
-        let brakes = RepairLimits(
+        let limits = RepairLimits(
             cluster.nodes.elements.filter(\.isLive), lostMax: cluster.runtime[.repairLostMax])
         var proposals: [Proposal] = []
         for node in unfit.compactMap({ cluster.nodes[$0.node] }) {
-            proposals += evacuate(node, isThrottled: brakes.pace == .stopped, cluster)
+            proposals += evacuate(node, isThrottled: limits.pace == .stopped, cluster)
         }
         return proposals
     }

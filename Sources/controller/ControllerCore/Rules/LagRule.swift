@@ -36,7 +36,7 @@ public struct Lag: Hashable, Sendable {
     /// The follower has made no progress since this time.
     var since: Instant
     /// The follower has all entries that the leader had at this time; nil if no such time is known.
-    fileprivate var levelAt: Instant?
+    fileprivate var caughtUpTo: Instant?
     /// The leader's last log index at a later time, which the follower must reach next.
     fileprivate var goal: LogIndex
     fileprivate var goalAt: Instant
@@ -115,7 +115,7 @@ struct LagRule: Rule {
             guard var lag = lags[member.replica], lag.term == report.term else {
                 // A new leader restarts the measurement, but a declaration stays.
                 let before = lags[member.replica]
-                let levelAt = before.map(\.levelAt) ?? (isFirst ? nil : now)
+                let caughtUpTo = before.map(\.caughtUpTo) ?? (isFirst ? nil : now)
                 let lag = Lag(
                     group: report.group, replica: member.replica,
                     node: group.record.placements[index].node,
@@ -123,12 +123,12 @@ struct LagRule: Rule {
                     reason: before?.reason ?? "", term: report.term, match: member.match,
                     movedAt: now, lowest: entries, snapshotBytes: member.snapshotBytes,
                     snapshots: member.snapshotBytes == nil ? 0 : 1, since: now,
-                    levelAt: levelAt, goal: report.lastIndex, goalAt: now,
-                    isClose: Lag.isClose(levelAt, now: now), isTolerated: entries <= entriesMax)
+                    caughtUpTo: caughtUpTo, goal: report.lastIndex, goalAt: now,
+                    isClose: Lag.isClose(caughtUpTo, now: now), isTolerated: entries <= entriesMax)
                 lags.set(lag, for: member.replica)
                 continue
             }
-            lag.take(member, entries, bound: entriesMax, now: now)
+            lag.observe(member, entries, bound: entriesMax, now: now)
             if lag.isClose || lag.trend.isShrinking { lag.losesWithoutImport = false }
             if lag.isMoving, !lag.isClose || !lag.isTolerated {
                 if !isCopying() {
@@ -244,7 +244,7 @@ struct LagRule: Rule {
 
 extension Lag {
     /// Applies the next report of the same leader. Progress restarts the timer.
-    fileprivate mutating func take(
+    fileprivate mutating func observe(
         _ member: MemberReport, _ entries: UInt64, bound: UInt64, now: Instant
     ) {
         isMoving = member.match > match
@@ -253,10 +253,10 @@ extension Lag {
         match = member.match
         self.entries = entries
         if match >= goal {
-            levelAt = goalAt
+            caughtUpTo = goalAt
             (goal, goalAt) = (LogIndex(match.rawValue + entries), now)
         }
-        isClose = Self.isClose(levelAt, now: now)
+        isClose = Self.isClose(caughtUpTo, now: now)
         let before = snapshotBytes ?? interruptedBytes
         snapshotBytes = member.snapshotBytes
         interruptedBytes = isMoving ? nil : before
@@ -289,11 +289,11 @@ extension Lag {
 
     /// Whether the follower is known to have everything that its leader had `delay` ago.
     fileprivate func isWithin(_ delay: Nanoseconds, now: Instant) -> Bool {
-        levelAt.map { now - $0 <= delay } ?? false
+        caughtUpTo.map { now - $0 <= delay } ?? false
     }
 
-    fileprivate static func isClose(_ levelAt: Instant?, now: Instant) -> Bool {
-        levelAt.map { now - $0 <= closeMax } ?? false
+    fileprivate static func isClose(_ caughtUpTo: Instant?, now: Instant) -> Bool {
+        caughtUpTo.map { now - $0 <= closeMax } ?? false
     }
 
     fileprivate func description(now: Instant, patience: Nanoseconds) -> String {

@@ -90,7 +90,7 @@ struct LargeShardRule: Rule {
                 table: table.name, shard: shard.id,
                 at: table.partitioning == .range ? report.middle : nil,
                 to: mayMove
-                    ? roomierGroup(
+                    ? smallerGroup(
                         for: table, than: shard.group, half: report.bytes / 2, in: cluster) : nil
             ),
             now: cluster.now)
@@ -106,7 +106,7 @@ struct LargeShardRule: Rule {
 
     /// Returns the smallest group, if with `half` added it would have at most three quarters of the
     /// source's current bytes.
-    private func roomierGroup(
+    private func smallerGroup(
         for table: Table, than source: GroupID, half: UInt64, in cluster: any ClusterView
     ) -> MoveTarget? {
         let best = cluster.groupsWithSpace(for: half, of: table, except: source)

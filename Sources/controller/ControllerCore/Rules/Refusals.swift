@@ -23,7 +23,7 @@ struct Refusals: Sendable {
         var repeats = 0
         /// When the last counted repetition occurred.
         var at: Instant
-        var saidAt: Instant
+        var loggedAt: Instant
     }
 
     /// The most refusals that are remembered. Further ones are not logged.
@@ -54,7 +54,7 @@ struct Refusals: Sendable {
     ) -> Bool {
         list.removeAll {
             now - $0.at >= Self.memory
-                || $0.decision < oldest && now - $0.saidAt >= Self.memory
+                || $0.decision < oldest && now - $0.loggedAt >= Self.memory
         }
         let words = Self.words(of: text)
         let known = list.firstIndex {
@@ -71,7 +71,7 @@ struct Refusals: Sendable {
         list.append(
             Refusal(
                 rule: rule, subject: subject, words: words, decision: decision, at: now,
-                saidAt: now))
+                loggedAt: now))
         return true
     }
 
@@ -81,14 +81,14 @@ struct Refusals: Sendable {
         let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
         var words: [Substring] = []
         var previous: Substring = ""
-        var isBehindFigure = false
+        var followsFigure = false
         for word in text.split(separator: " ") {
             let isFigure =
                 word.first { $0 != "(" }?.isNumber == true && !things.contains { previous == $0 }
-            let isUnit = isBehindFigure && units.contains { word.prefix(while: \.isLetter) == $0 }
+            let isUnit = followsFigure && units.contains { word.prefix(while: \.isLetter) == $0 }
             if !isFigure, !isUnit { words.append(word) }
             previous = word
-            isBehindFigure = isFigure
+            followsFigure = isFigure
         }
         return words.joined(separator: " ")
     }

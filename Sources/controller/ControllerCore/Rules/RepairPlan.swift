@@ -46,10 +46,10 @@ struct RepairPlan: Sendable {
         var heirs: [NodeID: NodeID] = [:]
         // A group takes one change at a time.
         var seen: [GroupID] = []
-        var room =
+        var freeSlots =
             Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: open)
         if isSlow {
-            room = min(room, 1 - open.count { $0.origin == RuleName.repair.rawValue })
+            freeSlots = min(freeSlots, 1 - open.count { $0.origin == RuleName.repair.rawValue })
         }
         var searches = cluster.settings.repairLooksMax
         lazy var placer = cluster.places(now: now)
@@ -77,7 +77,7 @@ struct RepairPlan: Sendable {
             let running = working[id]
             if damage.need == .lost, mode == .auto { claims.append((id, damage.old.node)) }
             if let running, !cluster.yields(running, to: damage) { continue }
-            guard room > 0, searches > 0, !seen.contains(id) else { continue }
+            guard freeSlots > 0, searches > 0, !seen.contains(id) else { continue }
             searches -= 1
             seen.append(id)
             let report = group.placementIndex(replica: damage.old.replica).flatMap {
@@ -128,7 +128,7 @@ struct RepairPlan: Sendable {
                 // An operation that is rolled back frees its target.
                 guard !isTaken || running?.record.new.node == plan.node || mode == .propose
                 else { continue }
-                room -= 1
+                freeSlots -= 1
                 taken.append(plan.new)
                 if plan.isSpare { heirs[damage.old.node] = plan.node }
                 if let running {

@@ -54,10 +54,10 @@ public struct GroupBackup: Sendable {
         guard let report else { return now - since }
         // The report has aged since, and a silent node may have changes to upload.
         let silence = now - reportedAt
-        let told = report.lag + (silence > DataBackup.silenceMax ? silence : .zero)
+        let reported = report.lag + (silence > DataBackup.silenceMax ? silence : .zero)
         // A node that its group's leader does not reach has nothing to send, and knows of no lag.
         let wait = awaited.map { now - $0.since } ?? .zero
-        return wait > DataBackup.waitMax ? max(told, wait) : told
+        return wait > DataBackup.waitMax ? max(reported, wait) : reported
     }
 
     /// Waits for the upload of `committed`, the leader's latest reported commit.

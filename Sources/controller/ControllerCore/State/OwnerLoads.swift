@@ -23,18 +23,19 @@ struct OwnerLoads: Sendable {
     }
 
     func total(of group: GroupID) -> GroupLoad {
-        let told = parts.elements.map(\.group)
+        let reported = parts.elements.map(\.group)
         return GroupLoad(
-            group: group, reads: Self.sum(told.map(\.reads)), writes: Self.sum(told.map(\.writes)),
-            cost: told.reduce(.zero) { $0 + $1.cost })
+            group: group, reads: Self.sum(reported.map(\.reads)),
+            writes: Self.sum(reported.map(\.writes)),
+            cost: reported.reduce(.zero) { $0 + $1.cost })
     }
 
     /// The shard loads in order of id. The key distribution is that of the busiest owner.
     var shards: [ShardLoad] {
-        let told = parts.elements.flatMap(\.shards).sorted {
+        let reported = parts.elements.flatMap(\.shards).sorted {
             ($0.shard, $1.operations) < ($1.shard, $0.operations)
         }
-        return told.reduce(into: []) { totals, load in
+        return reported.reduce(into: []) { totals, load in
             guard let last = totals.last, last.shard == load.shard else {
                 return totals.append(load)
             }

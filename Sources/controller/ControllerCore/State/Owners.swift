@@ -98,11 +98,11 @@ public struct Owners: RecordOwner, Sendable {
 
     /// Records that the drop of the shard's table is durable.
     mutating func drop(_ shard: ShardID) {
-        let isThere = records.update(shard) { status in
+        let exists = records.update(shard) { status in
             status.isDropped = true
             status.members = status.members.map { OwnerStatus.Member(replica: $0.replica) }
         }
-        if isThere { restless.set(shard, for: shard) }
+        if exists { restless.set(shard, for: shard) }
     }
 
     mutating func remove(_ shard: ShardID) {

@@ -108,7 +108,7 @@ public struct SimulatedNode: Sendable {
     // MARK: Disks
 
     /// A disk is full if it has less than this many bytes free, or less than a 32nd of its size if that is smaller.
-    private static let roomMin: UInt64 = 1 << 30
+    private static let freeBytesMin: UInt64 = 1 << 30
 
     /// The disks, given what the replicas on each have now.
     func disks(holding bytes: [UInt64]) -> [DiskReport] {
@@ -126,7 +126,7 @@ public struct SimulatedNode: Sendable {
             disk.dataBytes = data - min(data, bytesBefore[index])
             if hasFailedDisks { disk.state = .failed }
             if disk.state == .healthy, disk.totalBytes > 0,
-                disk.freeBytes < min(Self.roomMin, disk.totalBytes / 32)
+                disk.freeBytes < min(Self.freeBytesMin, disk.totalBytes / 32)
             {
                 disk.state = .full
             }

@@ -181,12 +181,12 @@ public struct FormerShardRelease: Sendable {
                     + "\(plural(Int(clamping: digest.records), "record")) of shard \(shard.id)")
             return nil
         case .differ(let mismatch):
-            let isNews = !isDisputed
+            let isFirstMismatch = !isDisputed
             forgetRequest()
             (isDisputed, note, sendAgainAt) = (true, mismatch, now + .seconds(60))
             let text =
                 "group \(record.group) keeps its former copy of shard \(record.shard): \(mismatch)"
-            return isNews ? .logMismatch(text, shard: shard.id) : nil
+            return isFirstMismatch ? .logMismatch(text, shard: shard.id) : nil
         case .waits(let reason):
             let requests = digestRequests
             if requests == 0 || now >= requestAgainAt {

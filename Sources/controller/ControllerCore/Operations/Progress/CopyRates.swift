@@ -10,7 +10,7 @@ struct CopyRates: Sendable {
     /// The overhead of verifying one record, as an equivalent number of bytes.
     private static let recordCost: UInt64 = 192
     /// The assumed speed of an unthrottled verification until one was timed, in units of `cost`.
-    private static let usualReading = CopySpeed(bytesPerSecond: 128 << 20)
+    private static let defaultVerification = CopySpeed(bytesPerSecond: 128 << 20)
     /// A verification's share of the time of its copy. It is about a third at full speed, and half when both are
     /// held back by client latency or `copy.rate`.
     private static let usualVerificationPercent: UInt64 = 40
@@ -43,7 +43,9 @@ struct CopyRates: Sendable {
     /// Estimates the verification time of a moved shard. The copy has read the same records on the same
     /// nodes, so its speed already reflects their number and size, the load of the machines and `copy.rate`.
     func milliseconds(toVerify bytes: UInt64, copiedAt speed: CopySpeed?) -> UInt64 {
-        guard let speed else { return (verification ?? Self.usualReading).milliseconds(for: bytes) }
+        guard let speed else {
+            return (verification ?? Self.defaultVerification).milliseconds(for: bytes)
+        }
         let percent = speed.isThrottled ? Self.usualVerificationPercent : verificationPercent
         return speed.milliseconds(for: bytes) * percent / 100
     }
@@ -57,7 +59,8 @@ struct CopyRates: Sendable {
         let cost = Self.cost(bytes, speed)
         if let verification { return verification.milliseconds(for: cost) }
         // The usual rate is too low for fast hardware.
-        return min(Self.usualReading.milliseconds(for: cost), speed.milliseconds(for: bytes) / 3)
+        return min(
+            Self.defaultVerification.milliseconds(for: cost), speed.milliseconds(for: bytes) / 3)
     }
 
     /// Estimates the last step of a restore, which backs up `bytes` of the new table. An unthrottled restore
@@ -70,7 +73,7 @@ struct CopyRates: Sendable {
         -> UInt64
     {
         let copy = speed?.milliseconds(for: bytes) ?? 0
-        let reading = Self.usualReading.milliseconds(for: Self.cost(bytes, speed))
+        let reading = Self.defaultVerification.milliseconds(for: Self.cost(bytes, speed))
         let working = speed?.isThrottled == true ? 0 : 8 * reading
         let wait = DataBackup.lagMax.millisecondsRoundedUp
         let early = (speed?.milliseconds(for: min(bytes, uncopied)) ?? 0) / 3

@@ -32,7 +32,7 @@ struct ReconciliationPlan {
         var rank: (Int, Epoch) { (inventory.partner == nil ? 1 : 0, shard.epoch) }
     }
 
-    private struct Place: Hashable {
+    private struct CopyID: Hashable {
         var group: GroupID
         var shard: ShardID
     }
@@ -53,13 +53,13 @@ struct ReconciliationPlan {
     /// The groups that have not reported their shards. Keys that no other group holds are not reassigned until they do.
     private let silent: [GroupID]
     // All for look-up only.
-    private var holdings: [Place: ShardInventory] = [:]
+    private var inventories: [CopyID: ShardInventory] = [:]
     private var held: [TableID: [Held]] = [:]
     private var mapped: [TableID: [Shard]] = [:]
     /// Shards of the map that their groups hold.
     private(set) var sound: Set<ShardID> = []
     /// The copies that a running move may need, as its other group is not known to have the shard.
-    private var needed: Set<Place> = []
+    private var needed: Set<CopyID> = []
 
     /// `groups` lists the shards of each serving group, as reported since they last changed in the
     /// map. Tables from `firstNewTable` on were created after the quorum recovery.
@@ -77,7 +77,7 @@ struct ReconciliationPlan {
             group.shards.map { Held(group: group.id, inventory: $0) }
         }
         for one in all {
-            holdings[Place(group: one.group, shard: one.shard.id)] = one.inventory
+            inventories[CopyID(group: one.group, shard: one.shard.id)] = one.inventory
             held[one.shard.table, default: []].append(one)
         }
         if let group = silent.first { wait = "group \(group) has no serving leader" }
@@ -99,7 +99,7 @@ struct ReconciliationPlan {
             }
         }
         for one in all where sound.contains(one.shard.id) && isOwn(one) { completePair(of: one) }
-        for one in all where !(sound.contains(one.shard.id) && isOwn(one)) { clearAway(one) }
+        for one in all where !(sound.contains(one.shard.id) && isOwn(one)) { dropIfOutdated(one) }
     }
 
     private func isOwn(_ one: Held) -> Bool { cluster.shards[one.shard.id]?.group == one.group }
@@ -107,12 +107,14 @@ struct ReconciliationPlan {
     /// Whether the shard's group holds it at the map's epoch or a later one. A group is ahead of
     /// the map while the step of an operation is not stored yet.
     private func isHeld(_ shard: Shard) -> Bool {
-        if let own = holdings[Place(group: shard.group, shard: shard.id)] {
+        if let own = inventories[CopyID(group: shard.group, shard: shard.id)] {
             return own.shard.epoch >= shard.epoch
         }
         guard let record = cluster.operations.working(on: shard.id)?.record,
             record.step == .merging,
-            let left = record.work.flatMap({ holdings[Place(group: shard.group, shard: $0.shard)] })
+            let left = record.work.flatMap({
+                inventories[CopyID(group: shard.group, shard: $0.shard)]
+            })
         else { return false }
         return left.shard.epoch > shard.epoch && left.shard.range.overlaps(shard.range)
     }
@@ -177,7 +179,7 @@ struct ReconciliationPlan {
         let (id, epoch) = (one.shard.id, one.shard.epoch)
         if silent.contains(source) { return true }
         if source != .none {
-            guard let former = holdings[Place(group: source, shard: id)],
+            guard let former = inventories[CopyID(group: source, shard: id)],
                 former.shard.epoch.next() == epoch, former.partner ?? one.group == one.group
             else { return false }
             if former.isServing {
@@ -236,11 +238,11 @@ struct ReconciliationPlan {
         guard let partner = one.inventory.partner, cluster.tables.isActive(one.shard.table) else {
             return
         }
-        guard reported.contains(partner) else { return keepAll(of: one.shard) }
+        guard reported.contains(partner) else { return markNeeded(of: one.shard) }
         var wanted = one.shard
         wanted.group = partner
         wanted.epoch = Epoch(one.shard.epoch.rawValue - 1)
-        let former = holdings[Place(group: partner, shard: wanted.id)]
+        let former = inventories[CopyID(group: partner, shard: wanted.id)]
         if let former, former.shard.epoch >= wanted.epoch {
             guard former.shard.epoch == wanted.epoch, former.isServing else { return }
             send(.fence(wanted.id, wanted.epoch, to: one.group), to: partner)
@@ -250,13 +252,13 @@ struct ReconciliationPlan {
         unsettled.insert(partner)
     }
 
-    private mutating func keepAll(of shard: Shard) {
-        needed.formUnion(holders(of: shard).map { Place(group: $0.group, shard: $0.shard.id) })
+    private mutating func markNeeded(of shard: Shard) {
+        needed.formUnion(holders(of: shard).map { CopyID(group: $0.group, shard: $0.shard.id) })
     }
 
     /// Makes the source group of a running move adopt the shard, if the recovery has lost it there.
     private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
-        keepAll(of: shard)
+        markNeeded(of: shard)
         let whole = holders(of: shard).filter { $0.inventory.partner == nil }
         let lacking = shard.range.without(
             whole.filter { $0.group == shard.group }.map(\.shard.range))
@@ -277,7 +279,7 @@ struct ReconciliationPlan {
     // MARK: Shards of the past
 
     /// Deletes what is certain to be outdated: its table is dropped, or others hold all its keys with later epochs.
-    private mutating func clearAway(_ one: Held) {
+    private mutating func dropIfOutdated(_ one: Held) {
         var shard = one.shard
         shard.group = one.group
         guard let table = cluster.tables[shard.table], table.state != .dropping else {
@@ -299,7 +301,7 @@ struct ReconciliationPlan {
     /// Whether an operation uses this copy, or has left it behind as a former copy.
     private func isInUse(_ one: Held) -> Bool {
         let (id, epoch) = (one.shard.id, one.shard.epoch)
-        if needed.contains(Place(group: one.group, shard: id)) { return true }
+        if needed.contains(CopyID(group: one.group, shard: id)) { return true }
         if cluster.operations.working(on: id) != nil,
             epoch.next() >= cluster.shards[id]?.epoch ?? .none
         {

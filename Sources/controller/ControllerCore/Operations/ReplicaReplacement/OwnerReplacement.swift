@@ -9,12 +9,12 @@ import ShardCore
 /// The new replica can be removed until reads use it. From then on the operation can only go forward.
 struct OwnerReplacement {
     private let record: OperationRecord
-    private let filledBefore: UInt64
+    private let copiedBefore: UInt64
     private let group: GroupStatus
     private let shards: [OwnerStatus]
 
     init(_ operation: OperationSnapshot, _ group: GroupStatus, in cluster: some QuorumGroupState) {
-        (record, filledBefore) = (operation.record, operation.reportedBytes)
+        (record, copiedBefore) = (operation.record, operation.reportedBytes)
         self.group = group
         shards = cluster.owners.of(group.record.id)
     }
@@ -58,7 +58,7 @@ struct OwnerReplacement {
         }.map(\.replica)
         let filled = shards.count { $0.fillers.contains(where: reporting.contains) }
         let progress: [OperationAction] =
-            filled > filledBefore ? [.measure(.reached(UInt64(filled)))] : []
+            filled > copiedBefore ? [.measure(.reached(UInt64(filled)))] : []
         guard filled == shards.count, reporting.contains(record.new.replica) else {
             return progress + [.note(obstacleToCopy(in: cluster))]
         }

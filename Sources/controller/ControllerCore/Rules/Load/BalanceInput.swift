@@ -87,7 +87,7 @@ struct BalanceInput {
             var node = LoadSnapshot.Node(
                 id: id, weight: Int(status.weight), zone: domains.id(of: .zone, at: id),
                 host: domains.id(of: .host, at: id))
-            let room = status.disks.compactMap(cluster.spaceForCopy).max()
+            let largestCopy = status.disks.compactMap(cluster.spaceForCopy).max()
             // A node with the weight 0 or a full disk gets no replicas, but goes on leading and may need relief.
             if status.weight == 0, status.replicas > 0 {
                 node.weight = Int(NodeStatus.defaultWeight)
@@ -100,8 +100,8 @@ struct BalanceInput {
                 && status.isSettled(for: quiet, now: cluster.now)
             node.mayReceive =
                 node.mayLead && status.isEligible && scope == .everything
-                && (room != nil || status.disks.isEmpty)
-            node.freeSpace = room ?? .max
+                && (largestCopy != nil || status.disks.isEmpty)
+            node.freeSpace = largestCopy ?? .max
             node.cpu = status.vitals.map { Int($0.utilization) }
             if let vitals = status.vitals { node.cpuLimit = Int(vitals.cpuLimit) }
             let isCounted = status.isLive && status.hasReported && !status.isHeld && !status.isSlow

@@ -113,7 +113,7 @@ struct BalanceRule: Rule {
         var proposals = output.results.map { note($0) }
         if !balancer.isRoundOpen { relieved = [] }
         var admission = StepAdmission()
-        for step in output.steps { proposals += take(step, &admission, in: input.cluster) }
+        for step in output.steps { proposals += propose(step, &admission, in: input.cluster) }
         return proposals
     }
 
@@ -180,7 +180,7 @@ struct BalanceRule: Rule {
             || balancer.nodeLoads.contains { $0.cost > 0 }
     }
 
-    private mutating func take(
+    private mutating func propose(
         _ step: BalanceStep, _ admission: inout StepAdmission, in cluster: any ClusterView
     ) -> [Proposal] {
         let origin: RuleName = step.isRelief ? .hotShard : .rebalance

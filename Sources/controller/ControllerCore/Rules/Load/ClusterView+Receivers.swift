@@ -17,8 +17,8 @@ extension ClusterView {
         for placement in group.record.placements {
             guard let disk = nodes[placement.node]?.disks.dropFirst(Int(placement.disk)).first
             else { continue }
-            guard let room = spaceForCopy(on: disk) else { return nil }
-            least = min(least, room)
+            guard let largestCopy = spaceForCopy(on: disk) else { return nil }
+            least = min(least, largestCopy)
         }
         return least
     }

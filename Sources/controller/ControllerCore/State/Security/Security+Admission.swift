@@ -26,7 +26,7 @@ extension Security {
         guard identity.kind != .controller || isKnown || request.isByToken else {
             throw DatabaseError(
                 .refused,
-                "\(identity) does not belong to this cluster: \(Self.rollback(identity))")
+                "\(identity) does not belong to this cluster: \(Self.readmissionAdvice(identity))")
         }
         switch request.proof {
         case .token(let number, let secretHash):
@@ -58,10 +58,11 @@ extension Security {
 
     private static func revoked(_ identity: Identity) -> DatabaseError {
         DatabaseError(
-            .refused, "the certificates of \(identity) were revoked: \(rollback(identity))")
+            .refused, "the certificates of \(identity) were revoked: \(readmissionAdvice(identity))"
+        )
     }
 
-    private static func rollback(_ identity: Identity) -> String {
+    private static func readmissionAdvice(_ identity: Identity) -> String {
         identity.kind == .user
             ? "log in again: " + Shell.kvctl("user login", identity.name)
             : "to readmit it: kvctl join-token create --role \(identity.kind.rawValue) --name "
@@ -91,7 +92,7 @@ extension Security {
                 throw DatabaseError(
                     .refused,
                     "\(identity) joined with this token and has since been revoked: "
-                        + Self.rollback(identity))
+                        + Self.readmissionAdvice(identity))
             }
             return
         }
@@ -138,7 +139,8 @@ extension Security {
         let identity = request.identity
         guard identity.kind != .user else {
             throw DatabaseError(
-                .refused, "user certificates cannot be renewed: \(Self.rollback(identity))")
+                .refused, "user certificates cannot be renewed: \(Self.readmissionAdvice(identity))"
+            )
         }
         guard let holder else {
             // A controller with the root secret signs for itself, so a controller certificate with
@@ -146,7 +148,7 @@ extension Security {
             guard let issuedAt, identity.kind != .controller else {
                 throw DatabaseError(
                     .unauthenticated,
-                    "\(identity) is not known to this cluster: \(Self.rollback(identity))")
+                    "\(identity) is not known to this cluster: \(Self.readmissionAdvice(identity))")
             }
             guard !state.isRevoked(identity, issuedAt: issuedAt) else {
                 throw Self.revoked(identity)
@@ -162,7 +164,7 @@ extension Security {
         let identity = request.identity
         guard state.mode == .accept, identity.kind != .user else {
             throw DatabaseError(
-                .refused, "\(identity) needs a join token: \(Self.rollback(identity))")
+                .refused, "\(identity) needs a join token: \(Self.readmissionAdvice(identity))")
         }
         if let holder, holder.key != request.key { throw Self.heldByAnother(identity) }
         guard holder != nil || revokedThrough(identity) == 0 else { throw Self.revoked(identity) }
@@ -170,7 +172,8 @@ extension Security {
             throw DatabaseError(
                 .refused,
                 "no \(identity) is connected from \(request.address), or another one of that name "
-                    + "is connected too: give each a unique name; \(Self.rollback(identity))")
+                    + "is connected too: give each a unique name; \(Self.readmissionAdvice(identity))"
+            )
         }
     }
 
