@@ -479,6 +479,7 @@ package.targets += tests([
     "DeployCoreTests": ["KVBase", "DeployCore", "TopologyFile", "TestKit"],
     "DeploymentTests": ["KVBase", "DeployCore", "Deployment", "TestKit"],
     "BalanceCoreTests": ["KVBase", "BalanceCore"],
+    "GrayFailuresTests": ["KVBase", "ShardCore", "GrayFailures"],
     "ScoreboardTests": ["KVBase", "Scoreboard"],
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore", "TestKit"],
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],

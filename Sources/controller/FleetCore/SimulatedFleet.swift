@@ -40,7 +40,7 @@ public struct SimulatedFleet {
 
     // MARK: Beginning
 
-    /// Creates a new cluster. `address` returns the RPC address of the node with a given index.
+    /// A new cluster. `address` makes the RPC address of the node with a number, from 0.
     public init(
         settings: ControllerSettings, nodes count: Int, spares: Int,
         address: (Int) -> String = { "node-\($0):7400" },
@@ -68,7 +68,7 @@ public struct SimulatedFleet {
         clockOrigin = wallClock
         controller = Self.founded(settings, model.now)
         step("start", .start)
-        // Simulated nodes do not take part in upgrades, so a second controller finds the format version in the store.
+        // Simulated nodes do not take part in upgrades, so a second controller finds the level in the store.
         store.records[FormatVersionMarker.key] = MetadataRecord(
             key: FormatVersionMarker.key,
             value: FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "").encode(),

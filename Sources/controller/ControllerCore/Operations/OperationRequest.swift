@@ -15,7 +15,7 @@ public enum OperationRequest: Hashable, Sendable {
     /// Lets nodes delete the replicas that an unsafe quorum recovery dropped from the group.
     case release(GroupID)
     case drain(node: String)
-    /// Lets a drained node receive replicas again.
+    /// The node may hold replicas again.
     case endDrain(node: String)
     case transfer(GroupID, node: String)
     /// Balances replicas, leaders, data and load across the cluster, one step at a time.

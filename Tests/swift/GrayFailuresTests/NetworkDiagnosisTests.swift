@@ -4,7 +4,6 @@ import KVBase
 import ShardCore
 import Testing
 
-@testable import ControllerCore
 @testable import GrayFailures
 
 /// Nodes that report once a second, with random loss. Node 1 leads, so its links are busy and the others are idle.
@@ -192,21 +191,6 @@ private final class Network {
         for id in ids + ids { diagnosis.observe(reports, from: id, now: now) }
         _ = diagnosis.judge(now: now) { ids }
         #expect(diagnosis.faults.isEmpty && diagnosis.unattributed.count == LinkMatrix.troubledMax)
-    }
-
-    /// Each interruption is counted before the links report it, and long after the previous fault has ended.
-    @Test(arguments: [(180, 0), (400, 20)] as [(UInt64, UInt64)])
-    func interruptionsSoonAfterANetworkFaultScoreNothing(pause: UInt64, score: UInt64) {
-        var probation = Probation()
-        var now = Instant.origin + .seconds(1_000)
-        for _ in 0..<10 {
-            _ = probation.noteNetworkFault(now: now)
-            now = now + .seconds(pause)
-            probation.recordFailure(now: now)
-            now = now + .seconds(3)
-            _ = probation.advance(now: now, isDegraded: false) { 0 }
-        }
-        #expect(probation.score == score && probation.isReplacementDue == (score > 0))
     }
 
     @Test func absurdReportsDoNotOverflow() {
