@@ -1,6 +1,7 @@
 // How a controller becomes active, and how it resigns.
 
 import KVBase
+import SecurityCore
 import ShardCore
 
 extension Controller {
@@ -14,8 +15,8 @@ extension Controller {
     /// The state needed to become the active controller.
     struct Candidacy: Sendable {
         var lease: LeaseID
-        /// The store was empty.
-        var isFounding: Bool
+        /// Nil if the store already holds a cluster.
+        var newCluster: NewCluster?
         var activeBefore: (holder: String, revision: Revision)?
     }
 
@@ -34,9 +35,8 @@ extension Controller {
         }
         phase = .takingOver
         let taken =
-            candidacy.isFounding
-            ? formatUpgrade.founded(in: term.next())
-            : formatUpgrade.passed(from: term, to: term.next())
+            candidacy.newCluster.map { FormatUpgrade(formatVersion: $0.formatVersion) }
+            ?? formatUpgrade.passed(from: term, to: term.next())
         term = term.next()
         var transaction = MetadataTransaction()
         transaction.changes = formatUpgrade.changes(to: taken, version: settings.version)
@@ -47,10 +47,14 @@ extension Controller {
                 key: StoreKey.activeController,
                 modRevision: candidacy.activeBefore?.revision ?? .none),
         ]
-        if candidacy.isFounding {
+        if let newCluster = candidacy.newCluster {
             transaction.comparisons.append(.init(key: StoreKey.cluster, modRevision: .none))
             transaction.put(StoreKey.cluster) { $0.write(cluster) }
             transaction.put(ids)
+            if newCluster.security.number > 0, formatVersion >= .authentication {
+                security.adopt(newCluster.security)
+                transaction.changes += security.takeChanges()
+            }
         }
         transaction.put(StoreKey.term) {
             $0.write(term)

@@ -90,10 +90,11 @@ public struct Controller: Sendable {
 
     /// Reads everything durable from `snapshot`, which holds all keys, except those of shards when
     /// `standby` has them, of the same revision. `lease` is a fresh lease of this process;
-    /// `clusterCandidate` becomes the cluster id when the store is empty (not zero).
+    /// `clusterCandidate` (not zero) and `newCluster` define the cluster when the store is empty.
     public init(
         settings: ControllerSettings, snapshot: MetadataSnapshot, standby: StandbyShards? = nil,
-        lease: LeaseID, clusterCandidate: UInt64, now: Instant
+        lease: LeaseID, clusterCandidate: UInt64, newCluster: NewCluster = NewCluster(),
+        now: Instant
     ) throws(DatabaseError) {
         precondition(clusterCandidate != 0)
         precondition(standby.map { $0.revision == snapshot.revision } ?? true)
@@ -103,7 +104,7 @@ public struct Controller: Sendable {
         configured = runtime
         phase = .candidate(
             Candidacy(
-                lease: lease, isFounding: durable.cluster == 0,
+                lease: lease, newCluster: durable.cluster == 0 ? newCluster : nil,
                 activeBefore: durable.activeController))
         cluster = durable.cluster == 0 ? clusterCandidate : durable.cluster
         term = durable.term

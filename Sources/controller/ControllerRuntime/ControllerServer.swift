@@ -102,7 +102,10 @@ final class ControllerServer: LoopService {
         core = CoreDriver(
             name: settings.core.name, loop: loop, backend: backend,
             address: AdvertisedAddress(settings.ownAddress))
-        election = Election(core: core, settings: settings.core, log: log)
+        election = Election(core: core, settings: settings.core, log: log) { [keyring] in
+            NewCluster(
+                formatVersion: settings.metadataRaft.initialFormatVersion, security: keyring.state)
+        }
         peers = ControllerPeers(
             core: core, transport: transport, adminAddress: settings.adminAddress,
             adminScheme: settings.adminScheme)
@@ -151,7 +154,7 @@ final class ControllerServer: LoopService {
         // Upgrades, migrations and health.
         upgrades = UpgradeCoordinator(
             core: core, sessions: sessions, peers: peers, defaultWait: settings.core.upgradeAfter,
-            versionGauge: metrics.level, offerSecurity: security.offerInitialState)
+            versionGauge: metrics.level)
         migrations = MigrationService(
             core: core, election: election, peers: peers, audit: audit, backup: metadataBackup,
             settings: settings, errors: errors, log: log, reexecute: reexecute)
@@ -373,7 +376,6 @@ final class ControllerServer: LoopService {
     private func tick() {
         let started = core.loop.now
         migrations.restartIfMoved()
-        upgrades.advanceBootstrap()
         core.step(.tick)
         metrics.tickDuration.observe(core.loop.now - started)
         metrics.lastTick.set(Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))

@@ -40,7 +40,7 @@ public struct SimulatedFleet {
 
     // MARK: Beginning
 
-    /// A new cluster. `address` makes the RPC address of the node with a number, from 0.
+    /// A cluster at format version 1. `address` makes the RPC address of the node with a number, from 0.
     public init(
         settings: ControllerSettings, nodes count: Int, spares: Int,
         address: (Int) -> String = { "node-\($0):7400" },
@@ -67,12 +67,7 @@ public struct SimulatedFleet {
         meter = nil
         clockOrigin = wallClock
         controller = Self.founded(settings, model.now)
-        step("start", .start)
-        // Simulated nodes do not take part in upgrades, so a second controller finds the level in the store.
-        store.records[FormatVersionMarker.key] = MetadataRecord(
-            key: FormatVersionMarker.key,
-            value: FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "").encode(),
-            createRevision: store.revision, modRevision: store.revision, lease: .none)
+        // This replaces the controller above with one that creates the cluster at the highest version.
         takeOver()
     }
 
@@ -118,7 +113,8 @@ public struct SimulatedFleet {
         do throws(DatabaseError) {
             return try Controller(
                 settings: settings, snapshot: MetadataSnapshot(revision: .none, records: []),
-                lease: LeaseID(1), clusterCandidate: 1, now: now)
+                lease: LeaseID(1), clusterCandidate: 1,
+                newCluster: NewCluster(formatVersion: .first), now: now)
         } catch {
             preconditionFailure("internal error: cannot start the simulated controller: \(error)")
         }

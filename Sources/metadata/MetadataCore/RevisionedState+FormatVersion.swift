@@ -3,6 +3,20 @@
 import KVBase
 
 extension RevisionedState {
+    /// Creates a state that holds only its format version. `program` is the version of the writer.
+    public init(formatVersion: FormatVersion, program: String) {
+        guard formatVersion > .first else {
+            self.init()
+            return
+        }
+        let marker = FormatVersionMarker(level: formatVersion.rawValue, version: program)
+        let record = MetadataRecord(
+            key: FormatVersionMarker.key, value: marker.encode(), createRevision: Revision(1),
+            modRevision: Revision(1), lease: .none)
+        self.init(
+            revision: Revision(1), records: [record], leases: [], leaseHighest: .none, now: .origin)
+    }
+
     /// Nil at format version 1.
     public var formatMarker: FormatVersionMarker? {
         self.get(FormatVersionMarker.key).flatMap { try? FormatVersionMarker($0.value) }

@@ -37,7 +37,7 @@ final class ClusterSimulation {
         var tellsSilence = true
         var tickInterval: Nanoseconds = .milliseconds(20)
         var beatInterval: Nanoseconds = .milliseconds(150)
-        /// The shell looks at levels.
+        /// A new cluster starts at the highest format version, and an older one upgrades. Otherwise it stays at 1.
         var raisesLevels = false
         /// Nodes have a place for backups of the data.
         var backsUpData = false
@@ -354,7 +354,9 @@ final class ClusterSimulation {
                 settings: options.settings,
                 snapshot: isWarm ? store.snapshotWithoutShards : store.snapshot,
                 standby: isWarm ? store.standby : nil, lease: LeaseID(UInt64(life)),
-                clusterCandidate: random.next() | 1, now: now)
+                clusterCandidate: random.next() | 1,
+                newCluster: NewCluster(formatVersion: options.raisesLevels ? .highest : .first),
+                now: now)
         } catch {
             violations.append("controller did not start: \(error)")
             return

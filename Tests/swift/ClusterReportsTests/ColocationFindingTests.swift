@@ -16,7 +16,7 @@ import Testing
         options.raisesLevels = true
         options.settings.groupsInitial = 2
         let cluster = ClusterSimulation(seed: 7, options)
-        cluster.run(for: .seconds(30)) { cluster.controller?.formatVersion == .highest }
+        cluster.run(for: .seconds(6))
         cluster.operate(1, .configure(name: "repair", value: "off"))
         for (id, name) in [(7, "orders"), (8, "users")] as [(UInt32, String)] {
             var table = Table(

@@ -53,7 +53,6 @@ import Testing
         options.raisesLevels = true
         let cluster = ClusterSimulation(seed: 1, options)
         cluster.run(for: .seconds(6))
-        cluster.run(for: .seconds(30)) { cluster.controller?.formatVersion == .highest }
         cluster.stop(node: 0)
         cluster.run(for: .seconds(7))
         #expect(try cluster.findings(.nodeDown).first?.advice.contains("stopped cleanly") == true)

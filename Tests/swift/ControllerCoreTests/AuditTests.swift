@@ -23,7 +23,7 @@ import Testing
         settings.auditEntriesMax = kept
         var controller = try Controller(
             settings: settings, snapshot: store.snapshot, lease: LeaseID(1),
-            clusterCandidate: 7, now: .origin)
+            clusterCandidate: 7, newCluster: NewCluster(formatVersion: .first), now: .origin)
         step(.start, &controller, &store)
         return controller
     }

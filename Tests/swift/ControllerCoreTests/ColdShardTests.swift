@@ -23,7 +23,6 @@ import Testing
             $0.settings.nominationTimeout = .seconds(2)
         }
         self.simulation = simulation
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         try #require(simulation.controller?.formatVersion == .highest)
     }
 

@@ -17,7 +17,6 @@ import Testing
             $0.raisesLevels = true
         }
         self.simulation = simulation
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         simulation.request(1_001, ControllerSimulationTests.create("u"))
         simulation.run(for: .seconds(1))
         try #require(ask(.move(try shard("u").id, to: .group(try shard("t").group))) == nil)

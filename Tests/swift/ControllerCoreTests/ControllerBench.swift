@@ -17,14 +17,15 @@ final class ControllerBench {
 
     init(
         _ settings: ControllerSettings = ControllerSettings(name: "controller-1"),
-        store: SimulatedStore = SimulatedStore()
+        store: SimulatedStore = SimulatedStore(),
+        newCluster: NewCluster = NewCluster(formatVersion: .first)
     ) throws {
         self.store = store
         var settings = settings
         settings.allowsHandovers = false
         controller = try Controller(
             settings: settings, snapshot: store.snapshot, lease: LeaseID(1),
-            clusterCandidate: 0xC1, now: now)
+            clusterCandidate: 0xC1, newCluster: newCluster, now: now)
         step(.start)
     }
 

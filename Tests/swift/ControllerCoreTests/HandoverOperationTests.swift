@@ -24,7 +24,6 @@ import Testing
         options.settings.allowsHandovers = allowsHandovers
         options.settings.releaseAfter = .seconds(60)
         let simulation = Base.cluster(seed: seed, options)
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         try #require(simulation.controller?.formatVersion == .highest)
         return simulation
     }

@@ -156,7 +156,7 @@ import Testing
                 ],
                 without: ["b", "c"], isHeld: false, revision: Revision(9)))
         steps.append(FormatUpgrade(formatVersion: .second))
-        steps.append(FormatUpgrade().founded(in: Term(1)))
+        steps.append(try FormatUpgrade { $0 == FormatUpgrade.sinceKey ? Bytes("0,1".utf8) : nil })
         for from in steps {
             for to in steps {
                 var records: [Bytes: Bytes] = [:]
@@ -285,10 +285,10 @@ import Testing
         #expect((bench.controller.formatUpgrade.since == nil) == hasGap)
     }
 
-    // MARK: A new cluster
+    // MARK: A cluster that a release left in its initial upgrade
 
-    @Test func aNewClusterWaitsForNoTime() throws {
-        let bench = try ControllerBench()
+    @Test func anInitialUpgradeWaitsForNoTime() throws {
+        let bench = try ControllerBench(store: .inInitialUpgrade())
         bench.step(.clock(1_800_000_000_000))
         for formatVersion in FormatVersion.allCases.dropFirst() {
             bench.step(.daemons([Self.controller]))
@@ -301,8 +301,8 @@ import Testing
     }
 
     /// Neither a clock that is set, as on a machine that forgets it, nor another controller makes it wait.
-    @Test func aNewClusterWaitsForItsDaemonsAlone() throws {
-        let bench = try ControllerBench()
+    @Test func anInitialUpgradeWaitsForItsDaemonsAlone() throws {
+        let bench = try ControllerBench(store: .inInitialUpgrade())
         var other = Self.controller
         (other.name, other.formatVersions, other.isUp) = ("controller-2", nil, false)
         func look(at clock: UInt64) -> FormatUpgrade.Phase {
@@ -321,20 +321,24 @@ import Testing
         #expect(look(at: 3_000) == .closing)
     }
 
-    @Test func aNewClusterCanBeHeld() throws {
-        let bench = try ControllerBench()
+    /// The hold takes effect once a security state would have been stored.
+    @Test func anInitialUpgradeCanBeHeld() throws {
+        let bench = try ControllerBench(store: .inInitialUpgrade())
         bench.step(.clock(1_800_000_000_000))
         bench.step(
             .operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
-        bench.step(.daemons([Self.controller]))
-        #expect(bench.controller.formatUpgrade == FormatUpgrade())
+        for _ in 0..<2 * FormatVersion.allCases.count { bench.advanceUpgrade() }
+        #expect(bench.controller.formatUpgrade == FormatUpgrade(formatVersion: .fourth))
     }
 
-    @Test func controllersMayDieWhileANewClusterBegins() {
+    @Test(arguments: [false, true])
+    func controllersMayDieWhileANewClusterBegins(isFromRelease: Bool) {
         func founded() -> ClusterSimulation {
             var options = ClusterSimulation.Options()
             options.raisesLevels = true
-            return ClusterSimulation(seed: 7, options)
+            let simulation = ClusterSimulation(seed: 7, options)
+            if isFromRelease { simulation.store = .inInitialUpgrade() }
+            return simulation
         }
         EveryMoment.crashController(storesMin: 6, in: founded) { simulation in
             simulation.run(for: ClusterSimulation.upgradeTime)

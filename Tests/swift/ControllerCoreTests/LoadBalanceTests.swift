@@ -29,7 +29,6 @@ import Testing
             $0.raisesLevels = true
             change(&$0)
         }
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         simulation.traffic = traffic
         return simulation
     }

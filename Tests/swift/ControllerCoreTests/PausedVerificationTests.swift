@@ -13,7 +13,6 @@ import Testing
         var options = ShardOperationTests.options()
         options.raisesLevels = true
         let simulation = ShardOperationTests.cluster(seed: 3, options)
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         try #require(simulation.controller?.formatVersion == FormatVersion.highest)
         simulation.digestTime = .seconds(3)
         let split = SplitRequest(table: "t", at: Bytes("f".utf8), to: .group(GroupID(2)))

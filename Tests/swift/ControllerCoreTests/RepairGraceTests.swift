@@ -23,7 +23,6 @@ import Testing
         change(&options)
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         try #require(simulation.controller?.formatVersion == .highest)
         simulation.operate(100, .configure(name: "repair.pause.max", value: "1m"))
         simulation.run(for: .milliseconds(100))

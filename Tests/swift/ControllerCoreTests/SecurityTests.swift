@@ -620,87 +620,64 @@ private let node2 = Identity(.node, "node-2")
         number: 1, mode: .require, dialsSecurely: true,
         authorities: [SecurityBench.authority(1)])
 
-    /// Whoever founds a cluster with proof required goes by a state that is not stored yet: it comes with the level.
-    @Test func whatACloseClusterWasFoundedWithIsStored() throws {
-        let bench = try ControllerBench()
-        bench.step(.clock(SecurityBench.clock))
-        let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
-            isUp: true,
-            marked: 0)
-        var formatVersions: [FormatVersion] = []
-        for _ in FormatVersion.allCases.dropFirst() {
-            bench.step(.foundSecurity(Self.founded))
-            #expect(bench.controller.securityInForce.mode == .require)
-            bench.step(.daemons([own]))
-            var marked = own
-            marked.marked = try #require(bench.controller.formatUpgrade.closing?.number)
-            let told = bench.step(.daemons([marked])).contains { effect in
-                if case .security = effect { true } else { false }
-            }
-            formatVersions.append(bench.controller.formatVersion)
-            #expect(told == (bench.controller.formatVersion == .third))
-            let isClosed = bench.controller.formatVersion >= .third
-            #expect(bench.store.durable.security.state.mode == (isClosed ? .require : .open))
-        }
-        #expect(formatVersions == Array(FormatVersion.allCases.dropFirst()))
+    @Test func aNewClusterStoresItsSecurityWithItsFirstTransaction() throws {
+        let bench = try ControllerBench(newCluster: NewCluster(security: Self.founded))
+        #expect(bench.store.revision == Revision(1))
+        #expect(bench.store.durable.security.state.mode == .require)
         #expect(bench.controller.security.state.number == 3)
         bench.step(.foundSecurity(SecurityState(number: 9)))
         #expect(bench.controller.security.state.mode == .require)
     }
 
+    /// A release created the cluster with `security.mode = require`, and nodes joined before that was stored.
+    @Test func anInitialUpgradeStoresTheSecurityState() throws {
+        let bench = try ControllerBench(store: .inInitialUpgrade())
+        bench.step(.clock(SecurityBench.clock))
+        bench.register(1, ControllerBench.registration("a"))
+        bench.step(.foundSecurity(Self.founded))
+        #expect(bench.store.durable.security.state.mode == .open)
+        // The node is not asked to mark its disks here.
+        bench.controller.formatUpgrade = try FormatUpgrade { key in
+            key == StoreKey.formatVersion
+                ? FormatVersionMarker(level: 3, version: "").encode()
+                : bench.store.records[key]?.value
+        }
+        let isPublished = bench.step(.foundSecurity(Self.founded)).contains { effect in
+            if case .security = effect { true } else { false }
+        }
+        #expect(isPublished && bench.store.durable.security.state.mode == .require)
+        #expect(bench.controller.security.state.number == 3)
+    }
+
     /// Held below the level of certificates, it would pass for a cluster that was founded open.
     @Test func aHoldWaitsUntilAClosedClusterIsStoredAsOne() throws {
-        let bench = try ControllerBench()
+        let bench = try ControllerBench(store: .inInitialUpgrade())
         bench.step(.clock(SecurityBench.clock))
-        bench.step(.foundSecurity(Self.founded))
         bench.step(.operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
         for _ in 0..<2 * FormatVersion.allCases.count {
-            let own = FormatUpgrade.Daemon(
-                kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
-                isUp: true,
-                marked: bench.controller.formatUpgrade.closing?.number ?? 0)
-            bench.step(.daemons([own]))
+            bench.advanceUpgrade()
+            bench.step(.foundSecurity(Self.founded))
         }
         #expect(bench.controller.formatVersion == .third)
         #expect(bench.store.durable.security.state.mode == .require)
     }
 
-    /// An operator who is quicker than a new cluster, which rises to the level of certificates by itself.
     @Test(arguments: [true, false])
-    func whoAsksANewClusterIsAnsweredWhenItCan(rises: Bool) throws {
-        let bench = try ControllerBench()
+    func aNewClusterRespondsToSecurityRequestsAtOnce(isCurrent: Bool) throws {
+        let bench = try ControllerBench(
+            newCluster: NewCluster(
+                formatVersion: isCurrent ? .highest : .second, security: Self.founded))
         bench.step(.clock(SecurityBench.clock))
-        bench.step(.foundSecurity(Self.founded))
-        let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
-            isUp: true,
-            marked: 0)
-        func answers(_ effects: [ControllerEffect]) -> [Bool] {
-            effects.compactMap { effect in
-                guard case .securityResponse(RequestID(7), let result) = effect else { return nil }
-                return if case .success = result { true } else { false }
-            }
-        }
         let token = JoinGrant(
             number: 1, secretHash: Bytes(repeating: 1, count: 32), kind: .node, name: nil,
             end: SecurityBench.clock + 1_000_000)
-        #expect(answers(bench.step(.securityRequest(RequestID(7), .issue(token)))) == [])
-        guard rises else {
-            bench.now = bench.now + .seconds(5)
-            #expect(answers(bench.step(.securityMembers([]))) == [false])
-            return
+        let effects = bench.step(.securityRequest(RequestID(7), .issue(token)))
+        let responses = effects.compactMap { effect -> Bool? in
+            guard case .securityResponse(RequestID(7), let result) = effect else { return nil }
+            return if case .success = result { true } else { false }
         }
-        var told: [Bool] = []
-        while bench.controller.formatVersion < .third {
-            #expect(told == [])
-            bench.step(.daemons([own]))
-            var marked = own
-            marked.marked = try #require(bench.controller.formatUpgrade.closing?.number)
-            told += answers(bench.step(.daemons([marked])))
-        }
-        #expect(told == [true])
-        #expect(bench.controller.security.state.mode == .require)
+        #expect(responses == [isCurrent])
+        #expect(bench.controller.security.state.mode == (isCurrent ? .require : .open))
     }
 
     /// A controller with that setting that comes to an open cluster closes nothing.

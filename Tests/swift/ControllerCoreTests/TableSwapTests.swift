@@ -27,8 +27,7 @@ import ValueCore
         var options = ClusterSimulation.Options()
         options.raisesLevels = true
         let simulation = ClusterSimulation(seed: 1, options)
-        simulation.run(for: .seconds(20)) { simulation.controller?.formatVersion == .highest }
-        simulation.run(for: .seconds(2))
+        simulation.run(for: .seconds(8))
         let requests = ["live", "copy"].map { create($0, isQuorum: isQuorum) }
         for (number, request) in (requests + [Tests.create(Table.keyspace, ifMissing: true)])
             .enumerated()

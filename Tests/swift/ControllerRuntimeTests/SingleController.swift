@@ -35,7 +35,9 @@ final class SingleController {
             hello: { Hello(role: .controller, cluster: 0, name: "c1") })
         core = CoreDriver(
             name: "c1", loop: loop, backend: node, address: AdvertisedAddress("127.0.0.1:1"))
-        election = Election(core: core, settings: ControllerSettings(name: "c1"), log: log)
+        election = Election(core: core, settings: ControllerSettings(name: "c1"), log: log) {
+            NewCluster()
+        }
         node.onChange = { [unowned election] in election.leadershipChanged() }
         core.perform = { [unowned self] effect in
             guard case .store(let transaction, let ticket) = effect else { return perform(effect) }

@@ -6,7 +6,7 @@ import KVBase
 /// without an id, perhaps at another controller, which would otherwise take it for a wiped node.
 struct PendingAdmission: Hashable, Sendable {
     /// The keys are among the settings, where older controllers ignore them, because nodes join a
-    /// new cluster before its format version is raised.
+    /// cluster at any format version.
     private static let prefix = StoreKey.setting("admission.")
 
     let node: NodeID

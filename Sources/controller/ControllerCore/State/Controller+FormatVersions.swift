@@ -78,12 +78,8 @@ extension Controller {
         if upgradeWaitSeen?.since != formatUpgrade.since {
             upgradeWaitSeen = formatUpgrade.since.map { ($0, now) }
         }
-        // Held before its security is stored, a new cluster would pass for one that was founded open.
-        let mustGoOn =
-            formatUpgrade.isFounding && formatVersion < .authentication
-            && securityWork.founded != nil
         let next = (isSet ? formatUpgrade.interrupted() : formatUpgrade).next(
-            daemons, after: upgradeWait, isHeld: isUpgradeHeld && !mustGoOn,
+            daemons, after: upgradeWait, isHeld: isUpgradeHeld && !initialUpgradeDefersHold,
             clock: isSet ? clock : clock + upgradeWaitLead, revision: revision, term: term)
         if next != formatUpgrade { store(next, nil, now: now, into: &effects) }
     }
@@ -117,9 +113,6 @@ extension Controller {
         }
         var transaction = MetadataTransaction()
         transaction.changes = formatUpgrade.changes(to: next, version: settings.version)
-        if next.formatVersion >= .authentication, formatVersion < .authentication {
-            transaction.changes += foundSecurity()
-        }
         store(transaction, then: .formatUpgrade(next, request), into: &effects)
     }
 
@@ -128,12 +121,8 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         isUpgradePending = false
-        // Nothing else of the security state can be stored below its format version.
-        let isFounded = formatVersion < .authentication && !securityWork.storing.isEmpty
         formatUpgrade = next
         effects.append(.formatVersions)
-        if isFounded { securityStored(now: now, into: &effects) }
-        advanceSecurity(now: now, into: &effects)
         if let request { outbox.respond(request, .success(.none)) }
     }
 

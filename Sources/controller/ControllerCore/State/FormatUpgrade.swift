@@ -7,8 +7,6 @@ import KVBase
 /// First, all daemons must support the next version for a waiting period. Then older daemons are no
 /// longer admitted, and the others mark their disks so that older programs refuse them. Once all
 /// have, the version is finalized. Until then, `hold` reverses the upgrade.
-///
-/// A new cluster has nothing to roll back to and skips the waiting period.
 public struct FormatUpgrade: Hashable, Sendable {
     /// A daemon as the active controller knows it.
     public struct Daemon: Hashable, Sendable {
@@ -52,9 +50,8 @@ public struct FormatUpgrade: Hashable, Sendable {
     }
 
     /// A period in which every daemon seen supported the next format version.
-    private struct Watch: Hashable, Sendable {
-        /// The start of the period, in milliseconds since 1970. Nil means since the cluster was
-        /// founded, which needs no waiting.
+    struct Watch: Hashable, Sendable {
+        /// The start of the period, in milliseconds since 1970. Nil if `isInitial`.
         var since: UInt64?
         /// The term of the controller that is watching.
         var term: Term
@@ -64,7 +61,7 @@ public struct FormatUpgrade: Hashable, Sendable {
 
     /// The finalized format version.
     public private(set) var formatVersion = FormatVersion.first
-    private var watch: Watch?
+    private(set) var watch: Watch?
     public private(set) var closing: Closing?
 
     public init(formatVersion: FormatVersion = .first) { self.formatVersion = formatVersion }
@@ -72,9 +69,6 @@ public struct FormatUpgrade: Hashable, Sendable {
     /// Since when all daemons have continuously supported the next version, in wall-clock
     /// milliseconds since 1970. Nil if no waiting period is running.
     public var since: UInt64? { watch?.since }
-
-    /// The cluster is new and has not reached the highest format version yet.
-    public var isFounding: Bool { watch != nil && since == nil }
 
     /// The next format version, if this program supports one.
     public var target: FormatVersion? { FormatVersion(rawValue: formatVersion.rawValue + 1) }
@@ -155,10 +149,10 @@ public struct FormatUpgrade: Hashable, Sendable {
         return next
     }
 
-    /// A new cluster continues to the next format version without waiting.
+    /// Returns the state once `formatVersion` is finalized.
     private func risen(to formatVersion: FormatVersion) -> FormatUpgrade {
         var next = FormatUpgrade(formatVersion: formatVersion)
-        if since == nil, formatVersion < .highest { next.watch = watch }
+        if isInitial, formatVersion < .highest { next.watch = watch }
         return next
     }
 
@@ -166,13 +160,6 @@ public struct FormatUpgrade: Hashable, Sendable {
     func interrupted() -> FormatUpgrade {
         var next = self
         if since != nil { next.watch = nil }
-        return next
-    }
-
-    /// Returns the state of a cluster that the controller of `term` founds.
-    func founded(in term: Term) -> FormatUpgrade {
-        var next = self
-        next.watch = Watch(since: nil, term: term)
         return next
     }
 

@@ -68,7 +68,7 @@ final class BackupService: Sendable {
     /// The time between two checks that the destination still holds what was stored there.
     private static let checkInterval = Nanoseconds.seconds(30)
 
-    /// A new cluster finalizes its format version within this time, so a shorter wait is no failure.
+    /// An upgrade that is being finalized ends within this time, so a shorter wait is no failure.
     private static let formatPatience = Nanoseconds.seconds(10)
 
     let archive: BackupArchive

@@ -27,6 +27,7 @@ final class Election {
     private let core: CoreDriver
     private let settings: ControllerSettings
     private let log: ComponentLog
+    private let newCluster: () -> NewCluster
     /// A takeover has its own queue, so that it never waits behind a snapshot.
     private let jobs: BackgroundJobs
     private let warmShards: WarmShards
@@ -36,10 +37,15 @@ final class Election {
     private var attemptTerm: UInt64?
     private var lease: LeaseID = .none
 
-    init(core: CoreDriver, settings: ControllerSettings, log: ComponentLog) {
+    /// `newCluster` returns what to store if the metadata is empty.
+    init(
+        core: CoreDriver, settings: ControllerSettings, log: ComponentLog,
+        newCluster: @escaping () -> NewCluster
+    ) {
         self.core = core
         self.settings = settings
         self.log = log
+        self.newCluster = newCluster
         jobs = BackgroundJobs(core.loop)
         warmShards = WarmShards(core.loop)
     }
@@ -106,7 +112,7 @@ final class Election {
     /// were not decoded before, that takes a second, and a leader that is silent for so long is deposed.
     private func read(_ number: UInt64) {
         guard let state = core.backend.state else { return }
-        let candidate = core.backend.clusterCandidate
+        let (candidate, newCluster) = (core.backend.clusterCandidate, newCluster())
         let (settings, lease, now) = (settings, lease, core.loop.now)
         let standby = warmShards.shards(at: state.revision)
         jobs.run("take-over") { () throws(DatabaseError) -> Controller in
@@ -117,7 +123,8 @@ final class Election {
                     records: standby == nil
                         ? state.range(prefix: [])
                         : state.range(without: StandbyShards.prefix)),
-                standby: standby, lease: lease, clusterCandidate: candidate, now: now)
+                standby: standby, lease: lease, clusterCandidate: candidate, newCluster: newCluster,
+                now: now)
         } _: { [unowned self] result in
             guard number == attempt, !core.isStopping else { return }
             switch result {

@@ -77,7 +77,7 @@ final class SecurityMonitor {
     }
 
     /// Gives the core this controller's own state, as long as the metadata has none.
-    func offerInitialState() {
+    private func offerInitialState() {
         guard core.controller?.security.state.number == 0, keyring.state.number > 0 else { return }
         core.step(.foundSecurity(keyring.state))
     }
@@ -100,7 +100,7 @@ final class SecurityMonitor {
     /// `security.mode` applies to new clusters only. A controller that joins a cluster without
     /// authentication adopts that cluster's mode.
     private func adoptOpenMode(_ copy: RevisionedState) {
-        guard keyring.state.number == 1, !core.backend.formatUpgrade.isFounding,
+        guard keyring.state.number == 1, !core.backend.formatUpgrade.isInitial,
             !copy.range(prefix: Security.nodePrefix).isEmpty
         else { return }
         log.warning(

@@ -32,33 +32,27 @@ struct DaemonVersions {
 /// of the metadata, and disconnects daemons that are too old.
 final class UpgradeCoordinator {
     private static let markTimeout = Nanoseconds.milliseconds(500)
-    /// A step of the bootstrap that takes longer is left to the periodic `check`.
-    private static let fastPollTime = Nanoseconds.milliseconds(500)
 
     private let core: CoreDriver
     private let sessions: SessionTable
     private let peers: ControllerPeers
     private let defaultWait: Nanoseconds
     private let versionGauge: Gauge
-    private let offerSecurity: () -> Void
     private var versions = DaemonVersions()
     /// The finalization for which each controller's copy of the metadata is marked, by controller name.
     private var marked: [String: UInt64] = [:]
     /// The controllers that have not yet responded with their marker.
     private var asked: Set<String> = []
-    /// The step of a new cluster's bootstrap in this controller's copy, and when it began.
-    private var bootstrap = (upgrade: FormatUpgrade(), since: Instant.origin)
 
     init(
         core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, defaultWait: Nanoseconds,
-        versionGauge: Gauge, offerSecurity: @escaping () -> Void
+        versionGauge: Gauge
     ) {
         self.core = core
         self.sessions = sessions
         self.peers = peers
         self.defaultWait = defaultWait
         self.versionGauge = versionGauge
-        self.offerSecurity = offerSecurity
     }
 
     /// The routers that the metadata may lack. Below format version 6 it stores none, so remembered ones count too.
@@ -79,20 +73,8 @@ final class UpgradeCoordinator {
         versions.record(
             sessions.routers, keeping: core.controller?.upgradeWait ?? defaultWait, now: now)
         guard core.isActive else { return }
-        // This precedes the step, because a cluster can be created with authentication only during its bootstrap.
-        if upgrade.isFounding { offerSecurity() }
         if upgrade.closing != nil { askForMarks() }
         core.step(.daemons(controllerDaemons() + routerDaemons(now)))
-    }
-
-    /// Called with each tick. Clients of a new cluster wait for two steps per format version, so each step follows the
-    /// previous one as soon as it can.
-    func advanceBootstrap() {
-        let upgrade = core.backend.formatUpgrade
-        // The first step is not hurried: older daemons that start with this one are to be heard before it.
-        guard !core.isStopping, upgrade.isFounding, upgrade.admitted > .first else { return }
-        if upgrade != bootstrap.upgrade { bootstrap = (upgrade, core.loop.now) }
-        if core.loop.now - bootstrap.since < Self.fastPollTime { check() }
     }
 
     /// Marks this controller's copy of the metadata, and sends the changed format version to every daemon.

@@ -36,8 +36,7 @@ struct SecurityVerbs {
     func acceptCertificates(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
         let controller = try context.controller()
         // Checked before a CA root secret is generated.
-        guard controller.formatVersion >= .authentication || controller.formatUpgrade.isFounding
-        else {
+        guard controller.formatVersion >= .authentication else {
             throw DatabaseError(
                 .refused,
                 "certificates need format version 3, but the cluster is at \(controller.formatVersion.rawValue): see "
@@ -108,7 +107,7 @@ struct SecurityVerbs {
         let controller = try context.controller()
         guard
             controller.formatVersion < .authentication || controller.security.state.number > 0
-                || controller.securityInForce.mode == .open
+                || controller.security.state.mode == .open
         else {
             throw DatabaseError(
                 .unavailable, "the cluster is still initializing its CA: try again in a few seconds"

@@ -9,7 +9,7 @@ import Threads
 /// Long operations are polled: a command that waited on a host would hold that host's lock after
 /// the operator has interrupted the run.
 struct Membership {
-    /// Outlasts an election, the detection of a stopped daemon, and a new cluster's format upgrade.
+    /// Outlasts an election and the detection of a stopped daemon.
     private static let patience = Nanoseconds.seconds(30)
     private static let drainTime = Nanoseconds.seconds(86_400)
     private static let defaultWeight = 10

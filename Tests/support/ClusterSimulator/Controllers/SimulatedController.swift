@@ -133,6 +133,7 @@ public final class SimulatedController {
 
     private func makeSettings(_ environment: DaemonEnvironment) throws -> ControllerServerSettings {
         var settings = try ControllerServerSettings(environment.settings)
+        settings.metadataRaft.initialFormatVersion = options.initialFormat
         settings.metadataRaft.logStorage = SimulatedMetadataLog(file: logFile)
         if options.smallLimits {
             settings.metadataRaft.snapshotAfterBytes = 4 << 10
@@ -192,10 +193,10 @@ public final class SimulatedController {
         crash()
     }
 
-    /// A new cluster passes each version within milliseconds, too fast for a call over the network.
+    /// With short delays, an upgrade could be finalized before a call over the network arrives.
     private func holdInitialFormat(_ server: ControllerServer) {
         if server.core.controller?.isUpgradeHeld == true { invariants.wasFormatHeld = true }
-        guard let core = server.core.controller, core.isActive, core.formatUpgrade.isFounding,
+        guard let core = server.core.controller, core.isActive, options.initialFormat < .highest,
             !invariants.wasFormatHeld,
             core.formatVersion == options.initialFormat
         else { return }

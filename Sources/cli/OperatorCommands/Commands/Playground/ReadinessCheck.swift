@@ -134,7 +134,7 @@ struct ReadinessCheck {
         return true
     }
 
-    /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.
+    /// Whether the format version is about to rise without a waiting period.
     private func isUpgrading() -> Bool {
         // A controller of the first release knows no levels.
         guard

@@ -26,7 +26,7 @@ struct PendingSecurityWork: Sendable {
         var at: Instant
     }
 
-    var waiting: [(request: RequestID?, work: Work, since: Instant)] = []
+    var waiting: [(request: RequestID?, work: Work)] = []
     /// The states being stored, in order, each with the responses to send once it is durable.
     var storing: [(next: Security, answers: [Outcome])] = []
     var members: [SecurityMember] = []
@@ -36,8 +36,6 @@ struct PendingSecurityWork: Sendable {
     /// Since when this controller has seen a CA rotation in progress.
     var exchangeSince: Instant?
     var tidyAt: Instant = .origin
-    /// The state with which the cluster was founded, until it can be stored.
-    var founded: SecurityState?
 
     /// The requests that wait for a response.
     var requests: [RequestID] {
@@ -46,8 +44,6 @@ struct PendingSecurityWork: Sendable {
 }
 
 extension Controller {
-    /// How long a request waits for a new cluster's format upgrade. Operator tools wait longer.
-    private static let foundingPatience = Nanoseconds.seconds(4)
     /// A daemon has written an adopted state to its disk within this time.
     private static let settling = Nanoseconds.seconds(5)
     /// Daemons reconnect to a newly active controller within this time.
@@ -60,11 +56,6 @@ extension Controller {
     // MARK: What operators see
 
     public var securityMembers: [SecurityMember] { securityWork.members }
-
-    /// The state that daemons use. In a new cluster it is stored only some seconds later.
-    public var securityInForce: SecurityState {
-        security.state.number == 0 ? securityWork.founded ?? security.state : security.state
-    }
 
     /// A CA rotation is overdue after this time, since daemons renew within minutes.
     private static let exchangePatience = Nanoseconds.seconds(600)
@@ -98,7 +89,7 @@ extension Controller {
                         DatabaseError(.overloaded, "too many security requests are pending; retry"))
                 ))
         }
-        securityWork.waiting.append((request, work, now))
+        securityWork.waiting.append((request, work))
         advanceSecurity(now: now, into: &effects)
     }
 
@@ -106,20 +97,17 @@ extension Controller {
     mutating func enqueue(
         _ work: PendingSecurityWork.Work, now: Instant, into effects: inout ControllerEffects
     ) {
-        securityWork.waiting.append((nil, work, now))
+        securityWork.waiting.append((nil, work))
         advanceSecurity(now: now, into: &effects)
     }
 
     mutating func advanceSecurity(now: Instant, into effects: inout ControllerEffects) {
         guard isActive, securityWork.storing.isEmpty, !securityWork.waiting.isEmpty else { return }
-        let all = securityWork.waiting
-        securityWork.waiting = all.filter {
-            waitsForFormatVersion($0.work, since: $0.since, now: now)
-        }
-        let taken = all.filter { !waitsForFormatVersion($0.work, since: $0.since, now: now) }
+        let taken = securityWork.waiting
+        securityWork.waiting = []
         var next = security
         var responses: [PendingSecurityWork.Outcome] = []
-        for (request, work, _) in taken {
+        for (request, work) in taken {
             do throws(DatabaseError) {
                 let grant = try carryOut(work, on: &next, now: now, into: &effects)
                 if let request { responses.append((request, .success(grant))) }
@@ -137,18 +125,6 @@ extension Controller {
         guard !transaction.changes.isEmpty else { return respond(responses, into: &effects) }
         securityWork.storing.append((next, responses))
         store(transaction, then: .security, into: &effects)
-    }
-
-    /// A new cluster upgrades automatically to the format version that supports certificates.
-    /// Earlier requests wait for that.
-    private func waitsForFormatVersion(
-        _ work: PendingSecurityWork.Work, since: Instant, now: Instant
-    )
-        -> Bool
-    {
-        guard case .asked = work else { return false }
-        return formatVersion < .authentication && formatUpgrade.isFounding
-            && now - since < Self.foundingPatience
     }
 
     /// Returns the revocation to store with a node's removal, or nothing if it has no certificate.
@@ -316,31 +292,15 @@ extension Controller {
         enqueue(.step(step), now: now, into: &effects)
     }
 
-    // MARK: Founding
-
-    /// Adopts a state that daemons use but the metadata lacks. A new cluster stores it with the
-    /// format upgrade that allows it. State 1 is accepted only while the cluster is being founded.
+    /// Adopts a state that daemons use but the metadata lacks. State 1 comes from a controller's
+    /// settings, which must not lock the nodes out of a cluster that was created open.
     mutating func found(
         with state: SecurityState, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard isActive, security.state.number == 0,
-            state.number > 1 || formatUpgrade.isFounding || nodes.isEmpty
+        guard isActive, formatVersion >= .authentication, security.state.number == 0,
+            state.number > 1 || nodes.isEmpty || formatUpgrade.isInitial
         else { return }
-        if formatVersion < .authentication {
-            securityWork.founded = state
-        } else {
-            enqueue(.found(state), now: now, into: &effects)
-        }
-    }
-
-    /// The changes stored with the upgrade to the format version that supports certificates.
-    mutating func foundSecurity() -> [MetadataChange] {
-        guard let founded = securityWork.founded else { return [] }
-        var next = security
-        next.adopt(founded)
-        let changes = next.takeChanges()
-        securityWork.storing.append((next, []))
-        return changes
+        enqueue(.found(state), now: now, into: &effects)
     }
 
     // MARK: Words for the decision log

@@ -24,6 +24,8 @@ final class MetadataRaftNode {
         var peers: [Peer]
         /// False after a migration to this backend, so that lost metadata is not replaced by a new cluster.
         var mayFound = true
+        /// The format version of a new cluster. Only the simulator lowers it.
+        var initialFormatVersion = FormatVersion.highest
         /// The directories of the replica and of the single-process store that it replaced.
         var directory: String
         var olderDirectory: String
@@ -190,11 +192,13 @@ final class MetadataRaftNode {
         settings.peers.map(\.name).min() == settings.name
     }
 
+    /// The first image already has the format version, so that every member marks its directory when it joins.
     private func found(_ cluster: UInt64) throws(DatabaseError) {
+        let state = RevisionedState(
+            formatVersion: settings.initialFormatVersion, program: BuildInfo.version)
         let founded = MetadataRaftIdentity(
-            cluster: cluster, replica: ReplicaID(1), name: settings.name)
-        var image = MetadataImage(
-            founder: settings.name, address: settings.address, state: RevisionedState())
+            cluster: cluster, replica: ReplicaID(1), name: settings.name, mark: state.formatMarker)
+        var image = MetadataImage(founder: settings.name, address: settings.address, state: state)
         for peer in settings.peers where peer.name != settings.name {
             _ = try image.admit(name: peer.name, address: peer.address)
         }
@@ -260,6 +264,12 @@ final class MetadataRaftNode {
                 return logOnce(
                     "\(peer.name) already belongs to a metadata group: waiting to be added; see: kvctl controller add"
                 )
+            }
+            let required = settings.initialFormatVersion.rawValue
+            guard hello.formatVersions.highest >= required else {
+                return logOnce(
+                    "\(peer.name) supports format versions up to \(hello.formatVersions.highest), but a new "
+                        + "cluster starts at \(required): install a newer version for \(peer.name)")
             }
         }
         do throws(DatabaseError) {
