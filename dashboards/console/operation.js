@@ -9,13 +9,14 @@ import {brief, bytes, capitalize, duration, moment, present} from './words.js';
  * @typedef {{id: number, kind: string, step: string, finished: boolean, paused: boolean, cancelled: boolean, origin: string,
  *     reason: string, percent: number, startedAt: number, endedAt?: number, note: string, undo?: string, parent?: number, group?: number,
  *     from?: string, to?: string, bytesDone?: number, bytesTotal?: number, bytesPerSecond: ?number, secondsLeft: ?number, throttled?: boolean,
- *     work?: Object, restore?: Object, formerCopy?: Object, tables?: string[]}} Operation As in docs/reference/kvctl-json.md.
+ *     work?: Object, restore?: Object, formerCopy?: Object, tables?: string[], nodes?: string[]}} Operation As in docs/reference/kvctl-json.md.
  */
 
 const TITLES = {
     replaceReplica: ({group, from, to}) => `Move replica of group ${group} from ${from}${to ? ` to ${to}` : ''}`,
     replaceNode: ({from, to}) => `Replace ${from}${to ? ` with ${to}` : ''}`,
     drain: ({from}) => `Drain ${from}`,
+    decommission: ({nodes}) => `Decommission ${nodes.join(', ')}`,
     transfer: ({group, to}) => `Transfer leadership of group ${group} to ${to}`,
     addReplica: ({group, to}) => `Add replica to group ${group}${to ? ` on ${to}` : ''}`,
     revive: ({group}) => `Recover group ${group} from quorum loss`,

@@ -27,6 +27,7 @@ import Testing
             (.reconcile, 18, "reconcile"),
             (.swapTables, 19, "swapTables"),
             (.verifyTables, 20, "verifyTables"),
+            (.decommission, 21, "decommission"),
         ]
         check(released)
     }

@@ -1,8 +1,21 @@
-// The check that precedes the decommissioning of nodes.
+// The decommissioning of nodes, and the check that precedes it.
 
 import SecurityCore
 
 extension API {
+    public struct Decommission: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "node.decommission", .operator, .changes,
+            "Move all replicas off nodes that are to leave the cluster")
+        /// If a running decommission includes all of them, the response is that operation.
+        public var nodes: [String]
+
+        public init(nodes: [String]) {
+            self.nodes = nodes
+        }
+    }
+
     public struct CheckDecommission: APIRequest {
         public typealias Response = DecommissionView
         public static let endpoint = Endpoint(
@@ -36,10 +49,13 @@ public struct DecommissionView: Codable, Sendable {
     public var moves: [Move]
     /// Set if one zone or host would hold a majority of a group.
     public var warning: String?
+    /// True if the cluster accepts `node.decommission`, which needs format version 7.
+    public var durable: Bool?
 
-    public init(nodes: [String], moves: [Move], warning: String? = nil) {
+    public init(nodes: [String], moves: [Move], warning: String? = nil, durable: Bool? = nil) {
         self.nodes = nodes
         self.moves = moves
         self.warning = warning
+        self.durable = durable
     }
 }

@@ -143,6 +143,8 @@ public struct OperationView: Codable, Sendable {
     public var restore: RestoreView?
     /// The two names of a table swap.
     public var tables: [String]?
+    /// The nodes of a decommission.
+    public var nodes: [String]?
     public var verification: TableVerificationView?
     /// Set if a verification, a restore or a drill has found defects in the data.
     public var findings: DataFindingsView?

@@ -10,14 +10,14 @@ extension ClusterViews {
     var runningOperations: [StuckOperationCheck.Operation] {
         let open = openOperations
         let paused = open.map(\.record).filter(\.isPaused)
+        // A pause holds the parts of an operation at any depth, and the operations that wait for a part.
         let pausedIDs = Set(paused.map(\.id))
-        // A pause holds the parts of an operation, and the operation that waits for a part.
-        let held = pausedIDs.union(paused.map(\.parent))
+        let waiting = Set(paused.flatMap { lineage(of: $0.id) })
         let fullestDisk = controller.nodes.elements.lazy.flatMap(\.disks).map(\.dataBytes).max()
         return open.compactMap { status in
             let record = status.record
-            guard record.step != .proposed, !held.contains(record.id),
-                !pausedIDs.contains(record.parent), let view = operation(record.id)
+            guard record.step != .proposed, !waiting.contains(record.id),
+                pausedIDs.isDisjoint(with: lineage(of: record.id)), let view = operation(record.id)
             else { return nil }
             let (activity, groups) = activity(of: record, fullestDiskBytes: fullestDisk ?? 0)
             var progress = [UInt64(record.step.rawValue), record.changedAt]
@@ -34,12 +34,20 @@ extension ClusterViews {
         }
     }
 
+    /// Returns the operation and those that it is part of, with the top-level one last.
+    func lineage(of id: OperationID) -> [OperationID] {
+        let parent = controller.storedOperation(id)?.record.parent ?? .none
+        return parent == .none ? [id] : [id] + lineage(of: parent)
+    }
+
     private func activity(
         of record: OperationRecord, fullestDiskBytes: UInt64
     ) -> (StuckOperationCheck.Operation.Activity, [GroupID]) {
         switch record.kind {
         case .drain, .replaceNode:
             return (.waiting, controller.nodes[record.old.node]?.groups ?? [])
+        case .decommission:
+            return (.waiting, record.leaving.flatMap { controller.nodes[$0.id]?.groups ?? [] })
         case .rebalance: return (.waiting, [])
         case .split, .move, .merge:
             guard record.step != .forming, let work = record.work else { return (.waiting, []) }

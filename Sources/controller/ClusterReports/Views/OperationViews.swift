@@ -74,6 +74,7 @@ extension ClusterViews {
         case .replaceReplica, .addReplica:
             if !record.isFinished { addProgress(status, to: &view) }
         case .replaceNode, .drain: addParts(record, to: &view)
+        case .decommission: addDrains(record, to: &view)
         case .rebalance: addSteps(status, to: &view)
         case .split, .move, .merge: addCopy(status, to: &view)
         case .backup: if !record.isFinished, let storing { view.show(storing) }
@@ -227,6 +228,16 @@ extension ClusterViews {
         view.percent = percent(done, of: total, below: 100)
         let estimates = open.map { controller.timeEstimate(of: $0, now: now) }
         view.show(TimeEstimate(parallel: estimates, bytesLeft: total - min(total, done)))
+    }
+
+    /// Adds a decommission's progress, in which each node has an equal share.
+    private func addDrains(_ record: OperationRecord, to view: inout OperationView) {
+        view.nodes = record.leaving.map { nodeName($0.id) }
+        guard !record.isFinished else { return }
+        let drain = openOperations.first { $0.record.parent == record.id }.map { self.view($0) }
+        let percents = controller.emptiedNodeCount(of: record) * 100 + (drain?.percent ?? 0)
+        view.percent = min(99, percents / max(1, record.leaving.count))
+        if let drain, !drain.note.isEmpty, !view.note.isEmpty { view.note += ": " + drain.note }
     }
 
     /// Adds a rebalance's progress: its finished steps, out of all that were last planned.

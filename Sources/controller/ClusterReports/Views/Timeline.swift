@@ -272,7 +272,7 @@ extension ClusterViews {
     /// Returns the top-level operation that `id` is part of, as far as it is still known.
     private func root(of id: OperationID) -> OperationID {
         let parent = controller.storedOperation(id)?.record.parent ?? .none
-        return parent == .none ? id : parent
+        return parent == .none ? id : root(of: parent)
     }
 
     public func view(_ entry: EventEntry) -> TimelineEntryView {

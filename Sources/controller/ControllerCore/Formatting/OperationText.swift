@@ -42,6 +42,7 @@ extension OperationRecord.Kind: DisplayNamed {
         case .reconcile: "reconcile"
         case .swapTables: "swapTables"
         case .verifyTables: "verifyTables"
+        case .decommission: "decommission"
         }
     }
 
@@ -59,7 +60,7 @@ extension OperationRecord.Kind: DisplayNamed {
         case .swapTables: "swap tables"
         case .verifyTables: "verify tables"
         case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
-            .revive:
+            .revive, .decommission:
             wireName
         }
     }

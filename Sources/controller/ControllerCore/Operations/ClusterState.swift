@@ -98,8 +98,7 @@ extension ClusterState {
     /// Returns the error for a request that conflicts with a running operation.
     func isWorkedOn(_ subject: String, _ running: OperationStatus) -> DatabaseError {
         let id = running.record.id
-        if operations.isHeldBack(running.record) {
-            let paused = running.record.isPaused ? id : running.record.parent
+        if let paused = operations.pausedOperation(holding: running.record) {
             return DatabaseError(
                 .refused,
                 "operation \(id) (\(running.record.kind.words)) works on \(subject) and is paused; "

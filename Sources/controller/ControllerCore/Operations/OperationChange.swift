@@ -13,7 +13,8 @@ struct OperationChange: Sendable {
     var former: FormerShard?
     /// A held node receives no replicas until it is released.
     var held: NodeID = .none
-    var released: NodeID = .none
+    var released: [NodeID] = []
+    var weights: [(node: NodeID, weight: UInt8)] = []
     /// The shards that change, and those that cease to exist.
     var shards: [Shard] = []
     var removedShards: [Shard] = []
@@ -46,8 +47,18 @@ struct OperationChange: Sendable {
             transaction.put(StoreKey.former(record.id)) { former.encode(into: &$0) }
         }
         if held != .none { transaction.put(StoreKey.held(held)) { _ in } }
-        if released != .none {
-            transaction.changes.append(.delete(key: StoreKey.held(released)))
+        for node in released { transaction.changes.append(.delete(key: StoreKey.held(node))) }
+        for (node, weight) in weights { transaction.put(weight: weight, of: node) }
+    }
+}
+
+extension MetadataTransaction {
+    /// The default weight is stored as the absence of a record.
+    mutating func put(weight: UInt8, of node: NodeID) {
+        if weight == NodeStatus.defaultWeight {
+            changes.append(.delete(key: StoreKey.weight(node)))
+        } else {
+            put(StoreKey.weight(node)) { $0.write(weight) }
         }
     }
 }

@@ -80,6 +80,7 @@ extension OperationRecord {
         case .split, .move, .merge: ShardOperation.machine(at: step)
         case .replaceReplica, .addReplica: ReplicaReplacement(at: step)
         case .replaceNode, .drain: NodeDrain()
+        case .decommission: Decommission()
         case .transfer: LeaderTransfer()
         // A metadata restore is recorded when it has already ended.
         case .restore: nil

@@ -15,6 +15,8 @@ public enum OperationRequest: Hashable, Sendable {
     /// The nodes may delete what a revived group went on without.
     case release(GroupID)
     case drain(node: String)
+    /// Empties the nodes, none of which receives the replicas of another.
+    case decommission(nodes: [String])
     /// The node may hold replicas again.
     case endDrain(node: String)
     case transfer(GroupID, node: String)
@@ -79,6 +81,8 @@ extension OperationRequest {
         case .revive(let group, _): "unsafe quorum recovery of group \(group)"
         case .release(let group): "release of the retained replicas of group \(group)"
         case .drain(let node): "drain \(node)"
+        case .decommission(let nodes):
+            "decommission of \(nodes.joined(separator: ", ").prefix(140))"
         case .endDrain(let node): "the end of the drain of \(node)"
         case .transfer(let group, let node): "transfer of group \(group) to \(node)"
         case .rebalance: "rebalance"

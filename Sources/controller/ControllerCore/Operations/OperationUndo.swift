@@ -86,6 +86,9 @@ struct OperationUndo<Cluster: ClusterState> {
         case .replaceNode, .drain:
             "cannot be reversed; let \(cluster.name(record.old.node)) hold replicas again with: "
                 + Shell.kvctl("node drain", cluster.name(record.old.node), flags: ["--end"])
+        case .decommission:
+            "cannot be reversed; let each node hold replicas again with: kvctl node weight NODE "
+                + "\(NodeStatus.defaultWeight), and kvctl node drain NODE --end"
         case .transfer:
             "handed over the leadership; hand it back with: "
                 + Shell.kvctl(

@@ -82,6 +82,8 @@ public struct OperationRecord: Hashable, Sendable {
         case swapTables = 19
         /// Compares the replicas of live tables and checks their collections, in the step `verifying`. Format version 7.
         case verifyTables = 20
+        /// Drains nodes that are to leave the cluster, one at a time: `forming`, then `moving`. Format version 7.
+        case decommission = 21
 
         /// Whether it brings one new replica into a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }
@@ -187,6 +189,8 @@ public struct OperationRecord: Hashable, Sendable {
     public internal(set) var swap: SwapRecord?
     /// This is set in `verifyTables`.
     public internal(set) var verification: VerificationRecord?
+    /// The nodes of a `decommission`.
+    public internal(set) var leaving: [LeavingNode] = []
 
     /// The origin and reason of operations that an operator requested.
     static let operatorOrigin = "operator"
@@ -247,6 +251,7 @@ public struct OperationRecord: Hashable, Sendable {
         restore?.encode(into: &writer)
         swap?.encode(into: &writer)
         verification?.encode(into: &writer)
+        if kind == .decommission { writer.write(list: leaving) { $1.encode(into: &$0) } }
         work?.method?.encode(into: &writer)
     }
 
@@ -282,6 +287,8 @@ public struct OperationRecord: Hashable, Sendable {
             swap = try SwapRecord(from: &reader)
         } else if kind == .verifyTables {
             verification = try VerificationRecord(from: &reader)
+        } else if kind == .decommission {
+            leaving = try reader.readList(elementBytesMin: 7, LeavingNode.init(from:))
         } else {
             end = try LogEnd(from: &reader)
         }

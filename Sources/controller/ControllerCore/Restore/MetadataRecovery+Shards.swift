@@ -294,6 +294,10 @@ extension MetadataRecovery {
             {
                 // The names were exchanged, so `_keys` has to follow.
                 record.step = .naming
+            } else if !record.isFinished, record.kind == .decommission {
+                // It ends by its own rollback, which restores the weights of its nodes.
+                (record.isCancelled, record.isPaused) = (true, false)
+                record.outcome = "ended by the restore of the metadata from \(origin)"
             } else if !record.isFinished {
                 // A backup that contains the record of its own operation has evidently succeeded.
                 let isKept = record.kind == .backup

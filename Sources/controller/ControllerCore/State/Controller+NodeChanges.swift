@@ -29,11 +29,7 @@ extension Controller {
         }
         let id = node.record.id
         var transaction = MetadataTransaction()
-        if weight == NodeStatus.defaultWeight {
-            transaction.changes.append(.delete(key: StoreKey.weight(id)))
-        } else {
-            transaction.put(StoreKey.weight(id)) { $0.write(weight) }
-        }
+        transaction.put(weight: weight, of: id)
         decide(
             .weightChanged(node: name, from: node.weight, to: weight),
             detail: weight == 0 ? obstacleToEmpty(node, now: now).map { "; \($0)" } ?? "" : "",

@@ -156,9 +156,14 @@ struct Operations: RecordOwner, Sendable {
 
     // MARK: Parts of other operations
 
-    /// Whether the operation, or the one that it is part of, is paused.
-    func isHeldBack(_ record: OperationRecord) -> Bool {
-        record.isPaused || record.parent != .none && records[record.parent]?.record.isPaused == true
+    /// Whether the operation, or one that it is part of, is paused.
+    func isHeldBack(_ record: OperationRecord) -> Bool { pausedOperation(holding: record) != nil }
+
+    /// Returns the operation itself if it is paused, or else the nearest paused one that it is part of.
+    func pausedOperation(holding record: OperationRecord) -> OperationID? {
+        if record.isPaused { return record.id }
+        guard record.parent != .none, let parent = records[record.parent] else { return nil }
+        return pausedOperation(holding: parent.record)
     }
 
     /// Whether its parent was cancelled, but it has not been cancelled yet.

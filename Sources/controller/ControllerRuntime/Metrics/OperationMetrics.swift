@@ -11,7 +11,7 @@ struct OperationMetrics: Sendable {
     static let kinds: [OperationRecord.Kind] = [
         .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge,
         .rebalance, .backup, .verifyBackup, .backupData, .verifyData, .restoreTable, .drill,
-        .swapTables, .verifyTables,
+        .swapTables, .verifyTables, .decommission,
     ]
     static let results: [OperationRecord.Step] = [.done, .cancelled, .failed]
     /// The load of this many groups and shards is exported.

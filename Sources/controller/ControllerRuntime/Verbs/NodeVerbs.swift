@@ -57,6 +57,10 @@ struct NodeVerbs {
         context.submit(.removeNode(call.request.node), call)
     }
 
+    func decommission(_ call: APICall<API.Decommission>) throws(DatabaseError) {
+        context.submit(.decommission(nodes: call.request.nodes), call)
+    }
+
     func checkDecommission(_ call: APICall<API.CheckDecommission>) throws(DatabaseError) {
         let views = try context.views()
         let plan = try DecommissionPlan(call.request.nodes, in: views.controller, now: views.now)
@@ -67,6 +71,7 @@ struct NodeVerbs {
         }
         call.succeed(
             DecommissionView(
-                nodes: plan.nodes.map(views.nodeName), moves: moves, warning: plan.warning))
+                nodes: plan.nodes.map(views.nodeName), moves: moves, warning: plan.warning,
+                durable: views.controller.formatVersion >= .storedTimers))
     }
 }

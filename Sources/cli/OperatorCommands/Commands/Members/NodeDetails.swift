@@ -31,6 +31,7 @@ struct NodeDetails {
             let operation = reply.body
             guard !operation.finished, operation.step != "proposed" else { return false }
             return operation.from == name || operation.to == name
+                || operation.nodes?.contains(name) == true
                 || operation.group.map(ids.contains) == true
         }
     }

@@ -100,6 +100,7 @@ enum OperationReport {
         if entry.kind == "verifyBackup" { return "the backup" }
         if let verification = entry.verification { return verification.table ?? "(all)" }
         if let tables = entry.tables { return tables.joined(separator: " and ") }
+        if let nodes = entry.nodes { return nodes.joined(separator: ", ") }
         if let restore = entry.restore {
             let at = Int(clamping: restore.at)
             return restore.table + (at > 0 ? " of \(Clock.text(at))" : "")

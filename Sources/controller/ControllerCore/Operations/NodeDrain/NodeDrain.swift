@@ -30,7 +30,7 @@ struct NodeDrain: OperationMachine {
                 "stopped by the operator with \(plural(node.groups.count, "replica")) left"
             return [.end(record, as: .cancelled, outcome)]
         }
-        guard !record.isCancelled, !record.isPaused else { return [] }
+        guard !record.isCancelled, !operation.isPaused else { return [] }
         if parts.isEmpty, node.groups.isEmpty { return [Self.complete(record, node, in: cluster)] }
         guard operation.isDue else { return [] }
         // Disks that become free go to repairs first.
@@ -47,7 +47,7 @@ struct NodeDrain: OperationMachine {
     func cancel(_ operation: OperationSnapshot, in cluster: some ClusterState, now: Instant)
         -> [OperationAction]
     {
-        [.store(OperationChange(record: operation.record, released: operation.record.old.node))]
+        [.store(OperationChange(record: operation.record, released: [operation.record.old.node]))]
     }
 
     private static func complete(

@@ -31,6 +31,8 @@ extension Controller {
             case .drain(let node):
                 let new = try NodeDrainPlanner(cluster: self, now: now).startDrain(of: node)
                 begin(new, request: request, now: now, into: &effects)
+            case .decommission(let names):
+                try beginDecommission(of: names, request, now: now, into: &effects)
             case .endDrain(let node): try endDrain(node, request, now: now, into: &effects)
             case .transfer(let group, let node):
                 let new = try LeaderTransfer.start(of: group, to: node, in: self)

@@ -105,7 +105,8 @@ extension Controller {
         }
         if let shard = change.former { pendingDeletions.keep(shard) }
         if change.held != .none { nodes.update(change.held) { $0.isHeld = true } }
-        if change.released != .none { nodes.update(change.released) { $0.isHeld = false } }
+        for node in change.released { nodes.update(node) { $0.isHeld = false } }
+        for (node, weight) in change.weights { nodes.update(node) { $0.weight = weight } }
         for table in change.swappedTables { publishSwapped(table) }
         adopt(change.shards, removed: change.removedShards, now: now)
         if let table = change.hiddenTable { tables.keep(table) }

@@ -32,6 +32,7 @@ extension AdminVerb {
             AdminVerb(API.Move.self) { $0.operations.startPlanned },
             AdminVerb(API.Merge.self) { $0.operations.startPlanned },
             AdminVerb(API.EndDrain.self) { $0.operations.endDrain },
+            AdminVerb(API.Decommission.self) { $0.nodes.decommission },
             AdminVerb(API.ApplyPlan.self) { $0.operations.applyPlan },
             AdminVerb(API.ListOperations.self) { $0.operations.listOperations },
             AdminVerb(API.ShowOperation.self) { $0.operations.showOperation },

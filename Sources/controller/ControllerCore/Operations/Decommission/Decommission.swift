@@ -1,0 +1,150 @@
+import KVBase
+import ShardCore
+
+/// Empties nodes that are to leave the cluster, by starting a `NodeDrain` for one at a time as a *part* of itself.
+///
+/// Its first transaction sets the weights of all the nodes to 0, so that none receives the replicas of another.
+/// In the stored step `forming` it waits until the first drain can start, and fails if that stays refused. In
+/// `moving` it waits out every obstacle, as a drain does, because a rollback would let the emptied nodes fill again.
+struct Decommission: OperationMachine {
+    /// What is to be done next. It follows from the cluster's state, so a new controller finds the same step.
+    private enum Step {
+        case startDrain(NodeStatus)
+        /// The node is being emptied, by a part of this operation or by an operator's own drain or replacement.
+        case awaitDrain(NodeStatus)
+        /// All nodes are empty, but a copy that started earlier may still give one a replica.
+        case awaitArrival(DatabaseError)
+        case complete
+    }
+
+    /// Returns the actions that begin the decommission of nodes that have passed the checks of `DecommissionPlan`.
+    static func start(_ ids: [NodeID], in cluster: some DecommissionCluster) -> [OperationAction] {
+        var change = OperationChange(record: OperationRecord(kind: .decommission, step: .forming))
+        for node in ids.compactMap(cluster.member) {
+            change.record.leaving.append(LeavingNode(node))
+            if node.weight > 0 { change.weights.append((node.record.id, 0)) }
+            if node.record.isSpare {
+                change.nodes.append(cluster.nodes.recordInUse(node.record.id))
+            }
+        }
+        let description = "decommissions " + ids.map(cluster.name).joined(separator: ", ")
+        return logWeights(of: change, in: cluster)
+            + [.begin(NewOperation(change: change, description: description))]
+    }
+
+    func advance(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
+        -> [OperationAction]
+    {
+        var record = operation.record
+        let parts = cluster.operations.elements.map(\.record).filter { $0.parent == record.id }
+        let running = parts.first { !$0.isFinished }
+        if record.isCancelled {
+            guard running == nil else { return [] }
+            let cause = record.outcome.isEmpty ? "stopped by the operator" : record.outcome
+            return Self.rollBack(record, as: .cancelled, cause, in: cluster)
+        }
+        // Starting the drain again would overrule the operator who cancelled it.
+        if let stopped = parts.first(where: \.isCancelled) {
+            (record.isCancelled, record.isPaused) = (true, false)
+            record.outcome = "the operator stopped its drain, operation \(stopped.id)"
+            return [.store(OperationChange(record: record))]
+        }
+        guard !record.isPaused else { return [.measure(.idle)] }
+
+        switch Self.nextStep(of: record, draining: running?.old.node, in: cluster) {
+        case .startDrain(let node):
+            guard operation.isDue else { return [] }
+            return [.wait(until: now + cluster.settings.commandTimeout)]
+                + Self.startDrain(of: node, operation, in: cluster, now: now)
+        case .awaitDrain(let node):
+            guard record.step == .moving else { return [.proceed(record, to: .moving)] }
+            let position = cluster.emptiedCount(of: record) + 1
+            return [.note("draining \(node.record.name) (\(position) of \(record.leaving.count))")]
+        case .awaitArrival(let arrival): return [.measure(.idle), .note(arrival.message)]
+        case .complete:
+            let names = record.leaving.map { cluster.name($0.id) }.joined(separator: ", ")
+            return [.end(record, as: .done, "no replicas are left on \(names)")]
+        }
+    }
+
+    /// The running drain notices the stored cancellation, and cancels itself.
+    func cancel(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
+        -> [OperationAction]
+    {
+        [.store(OperationChange(record: operation.record))]
+    }
+
+    private static func nextStep(
+        of record: OperationRecord, draining: NodeID?, in cluster: some DecommissionCluster
+    ) -> Step {
+        if let node = draining.flatMap(cluster.member) { return .awaitDrain(node) }
+        let nodes = record.leaving.compactMap { cluster.member($0.id) }
+        let occupied = nodes.filter(cluster.isOccupied)
+        // The groups of a dead node lack redundancy already.
+        if let node = occupied.first(where: { !$0.isLive }) ?? occupied.first {
+            return cluster.operations.emptying(node.record.id) == nil
+                ? .startDrain(node) : .awaitDrain(node)
+        }
+        return nodes.compactMap(cluster.arrival).first.map(Step.awaitArrival) ?? .complete
+    }
+
+    private static func startDrain(
+        of node: NodeStatus, _ operation: OperationSnapshot, in cluster: some DecommissionCluster,
+        now: Instant
+    ) -> [OperationAction] {
+        let record = operation.record
+        do throws(DatabaseError) {
+            var drain = try NodeDrainPlanner(cluster: cluster, now: now).startDrain(
+                of: node.record.name)
+            guard record.step == .moving else { return [.proceed(record, to: .moving)] }
+            drain.change.record.parent = record.id
+            drain.change.record.reason = "part of operation \(record.id)"
+            return [.begin(drain)]
+        } catch {
+            if node.groups.contains(where: { cluster.operations.working(on: $0) != nil }) {
+                return [.measure(.idle), .note(error.message)]
+            }
+            // A refusal is not final at once, because a new controller has not heard from the nodes yet.
+            let isFinal = now - operation.progressedAt > cluster.settings.stallTimeout
+            guard record.step == .forming, isFinal else { return [.note(error.message)] }
+            return rollBack(record, as: .failed, error.message, in: cluster)
+        }
+    }
+
+    /// Ends the operation, and lets its nodes receive replicas again. Replicas that have moved stay where they
+    /// are, and so does a weight or a hold that an operator has set in the meantime.
+    private static func rollBack(
+        _ record: OperationRecord, as step: OperationRecord.Step, _ cause: String,
+        in cluster: some DecommissionCluster
+    ) -> [OperationAction] {
+        var change = OperationChange(record: record)
+        for before in record.leaving {
+            guard let node = cluster.member(before.id) else { continue }
+            if node.weight == 0, before.weight > 0 {
+                change.weights.append((before.id, before.weight))
+            }
+            // A part with many parts of its own may have left the history.
+            let drain = cluster.operations.elements.last { $0.empties(before.id) }?.record
+            let isHeldByOperator =
+                drain.map { $0.parent != record.id && $0.id > record.id } ?? false
+            if node.isHeld, !before.wasHeld, !isHeldByOperator { change.released.append(before.id) }
+            if before.wasSpare, !cluster.isOccupied(node), cluster.arrival(at: node) == nil {
+                var spare = node.record
+                spare.isSpare = true
+                change.nodes.append(spare)
+            }
+        }
+        let outcome = cause + (change.weights.isEmpty ? "" : "; the node weights are restored")
+        return logWeights(of: change, in: cluster) + [.finish(change, as: step, outcome: outcome)]
+    }
+
+    private static func logWeights(of change: OperationChange, in cluster: some ClusterState)
+        -> [OperationAction]
+    {
+        change.weights.map { id, weight in
+            let event = ClusterEvent.weightChanged(
+                node: cluster.name(id), from: cluster.nodes[id]?.weight ?? 0, to: weight)
+            return .log(event.text(at: cluster.formatVersion), event, nodes: [id])
+        }
+    }
+}
