@@ -16,6 +16,18 @@ extension Controller {
     mutating func advanceOperation(
         _ id: OperationID, now: Instant, into effects: inout ControllerEffects
     ) {
+        var runsAgain: Bool
+        repeat {
+            runsAgain = false
+            advanceOnce(id, runsAgain: &runsAgain, now: now, into: &effects)
+        } while runsAgain
+    }
+
+    /// A final `runAgain` is left to the caller's loop, because a drain returns one for each part that it starts.
+    private mutating func advanceOnce(
+        _ id: OperationID, runsAgain: inout Bool, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
         guard isActive, let status = operations[id], !status.isStoring else { return }
         guard !status.record.isFinished else {
             let ended = DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
@@ -38,7 +50,12 @@ extension Controller {
             operations.update(id) { $0.cancellations = [] }
         }
         guard !status.isProposed else { return }
-        run(id, now: now, into: &effects) { $0.advance($1, in: $2, now: now) }
+        run(id, now: now, into: &effects) { machine, operation, cluster in
+            let actions = machine.advance(operation, in: cluster, now: now)
+            guard case .runAgain? = actions.last else { return actions }
+            runsAgain = true
+            return actions.dropLast()
+        }
     }
 
     // MARK: Calling a machine
