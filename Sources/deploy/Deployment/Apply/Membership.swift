@@ -86,7 +86,7 @@ struct Membership {
         try check(nodes.map(\.name))
         // The groups of a dead node lack redundancy already.
         let ordered = nodes.filter { !$0.isLive } + nodes.filter(\.isLive)
-        var decommission = Decommission(self)
+        var decommission = LegacyDecommission(self)
         try decommission.run(ordered.map(\.name))
     }
 
@@ -106,7 +106,7 @@ struct Membership {
     func changeSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
         if isSpare {
             try checkDecommission([name])
-            var decommission = Decommission(self)
+            var decommission = LegacyDecommission(self)
             try decommission.drain(name)
         }
         try setSpare(name, to: isSpare)

@@ -46,7 +46,7 @@ enum DecommissionCommand {
         let names = plan.nodes
         try invocation.confirmation.require(
             "all replicas will be moved off \(names.joined(separator: ", "))", word: "decommission")
-        var decommission = Decommission(DirectClient(cluster: cluster))
+        var decommission = LegacyDecommission(DirectClient(cluster: cluster))
         do throws(Failure) {
             try decommission.run(names)
         } catch {

@@ -69,13 +69,13 @@ private final class FakeCluster: DecommissionClient {
     func warn(_ message: String) {}
 }
 
-@Suite struct DecommissionTests {
+@Suite struct LegacyDecommissionTests {
     private let cluster = FakeCluster()
     private let exclusion = ["weight a 0", "weight b 0", "spare b false"]
     private let restoration = ["weight a 20", "spare b true", "weight b 10"]
 
     private func run() -> (failure: Refusal?, isRolledBack: Bool) {
-        var decommission = Decommission(cluster)
+        var decommission = LegacyDecommission(cluster)
         do {
             try decommission.run(["a", "b"])
             return (nil, decommission.isRolledBack)

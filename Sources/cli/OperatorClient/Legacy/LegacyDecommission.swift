@@ -4,7 +4,7 @@ import AdminAPI
 
 /// The steps of `kvctl node decommission`, and of `kvctl cluster apply` for a removed host. Each step is derived from
 /// the cluster's state, so a second run continues where the first one stopped.
-public struct Decommission<Client: DecommissionClient> {
+public struct LegacyDecommission<Client: DecommissionClient> {
     public typealias Failure = Client.Failure
 
     /// An operation that blocks a drain may start and end between two polls, so one refusal is not final.
