@@ -55,7 +55,7 @@ public struct ClusterCopy: Hashable, Sendable {
     /// `records` is the metadata, roughly as `controller` knows it. Only the records that `keys`
     /// and `prefixes` select are copied.
     public init(of controller: Controller, _ records: [MetadataRecord], now: Instant) {
-        at = controller.wallClock(now)
+        at = controller.records.wallClock(now)
         revision = controller.revision
         var settings = controller.settings
         // Below format version 7 the setting has no effect, and an older kvctl cannot read it.
@@ -64,11 +64,11 @@ public struct ClusterCopy: Hashable, Sendable {
         self.records = records.filter { record in
             Self.keys.contains(record.key)
                 || Self.prefixes.contains { record.key.starts(with: $0) }
-                    && controller.isOfLed(record.key)
+                    && controller.records.isOfRaftGroup(record.key)
         }
-        members = controller.members()
-        shardPace = controller.operations.rates.shard
-        replicaPace = controller.operations.rates.replica
+        members = controller.records.members()
+        shardPace = controller.records.operations.rates.shard
+        replicaPace = controller.records.operations.rates.replica
     }
 
     // MARK: Bytes
@@ -149,8 +149,8 @@ public struct ClusterCopy: Hashable, Sendable {
     }
 }
 
-extension Controller {
-    fileprivate func isOfLed(_ key: Bytes) -> Bool {
+extension ClusterRecords {
+    fileprivate func isOfRaftGroup(_ key: Bytes) -> Bool {
         let id = StoreKey.number(of: key)
         func isRaftGroup(_ group: GroupID) -> Bool { groups[group]?.record.isRaftGroup != false }
         if key.starts(with: StoreKey.groupPrefix) { return isRaftGroup(GroupID(id)) }
@@ -187,7 +187,7 @@ extension Controller {
             }
             return ClusterCopy.Member(
                 registration: NodeRegistration(
-                    node: id, cluster: cluster, incarnation: node.incarnation,
+                    node: id, cluster: clusterID, incarnation: node.incarnation,
                     name: node.record.name, rpcAddress: node.record.rpcAddress,
                     adminAddress: node.record.adminAddress, zone: node.record.zone,
                     isSpare: node.record.isSpare, diskPaths: node.disks.map(\.path)),

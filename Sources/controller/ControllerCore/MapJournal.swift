@@ -45,17 +45,10 @@ struct MapJournal: Sendable {
     }
 }
 
-extension Controller {
-    /// The map revision that an up-to-date subscriber has.
-    public var mapRevision: Revision { outbox.map.revision }
-
-    /// Returns the updates that a subscriber at `known` missed, or nil if it needs the whole map.
-    /// An update may exceed one frame; see `MapUpdate.pieces`.
-    public func mapSteps(since known: Revision) -> [MapUpdate]? { outbox.map.updates(since: known) }
-
-    /// The whole map, in pieces that fit frames.
-    public func wholeMap(_ scope: MapScope = .whole, _ take: (MapUpdate) -> Void) {
-        var pieces = MapPieces(to: outbox.map.revision)
+extension ClusterRecords {
+    /// Passes the whole map to `take`, in pieces that fit into frames.
+    func wholeMap(_ scope: MapScope, at revision: Revision, _ take: (MapUpdate) -> Void) {
+        var pieces = MapPieces(to: revision)
         for node in nodes.elements { pieces.add(.node(node.record), take) }
         for group in groups.elements {
             pieces.add(.group(group.stored.shown), take)
@@ -81,14 +74,5 @@ extension Controller {
         }
         for table in visible { pieces.add(.table(table), take) }
         pieces.end(take)
-    }
-
-    /// Returns what a subscriber at `known` needs to catch up: nothing, the updates it missed, or
-    /// the whole map in pieces.
-    public func mapUpdates(since known: Revision) -> [MapUpdate] {
-        if let steps = mapSteps(since: known) { return steps }
-        var pieces: [MapUpdate] = []
-        wholeMap { pieces.append($0) }
-        return pieces
     }
 }

@@ -1,11 +1,12 @@
-// The output of a controller step, and the responses awaited from the store and from nodes.
-//
-// Map changes, commands and responses are collected during a step and sent at its end, in this
-// order, so that a client always gets the map before its response.
-
+import BalanceCore
 import KVBase
 import ShardCore
 
+/// The only output of the controller's parts. It collects the effects of a step, fences every transaction with
+/// the controller's term, and remembers what to do when the store or a node responds.
+///
+/// Map changes, commands and responses are sent at the end of the step, in this order, so that a client always
+/// gets the map before its response.
 struct Outbox: Sendable {
     /// What to do once a transaction is durable.
     enum Continuation: Sendable {
@@ -31,8 +32,8 @@ struct Outbox: Sendable {
         /// A number for a router's clock has been allocated.
         case numbered(NodeID, RequestID)
         /// Retired replicas that may now be deleted.
-        case letGo([RetiredReplica], RequestID)
-        /// The change that `PendingSecurityWork` is storing has become durable.
+        case retiredReleased([RetiredReplica], RequestID)
+        /// The change that `SecurityAuthority` is storing has become durable.
         case security
         case nothing
 
@@ -40,7 +41,8 @@ struct Outbox: Sendable {
         var request: RequestID? {
             switch self {
             case .released(_, let request, _), .configured(_, let request): request
-            case .letGo(_, let request), .quotas(_, let request), .api(_, let request): request
+            case .retiredReleased(_, let request), .quotas(_, let request), .api(_, let request):
+                request
             case .response(let request): request
             case .nodeChanged(_, let request), .formatUpgrade(_, let request): request
             case .takenOver, .admission, .groupsFormed, .groupChanged, .dissolved, .numbered,
@@ -73,6 +75,20 @@ struct Outbox: Sendable {
         case stray(ReplicaID)
     }
 
+    /// Bounds the groups listed in one decision, because a node may lead thousands.
+    private static let groupsReportedMax = 1_000
+
+    /// The effects of the current step so far.
+    var effects = ControllerEffects()
+    /// Whether this controller holds the term, and so may store transactions.
+    private(set) var isActive = false
+    private(set) var term: Term
+    /// The revision of the term record. Every transaction compares it, so a deposed controller changes nothing.
+    private(set) var termRevision: Revision
+    /// The newest revision of the metadata store that this controller knows of.
+    private(set) var revision: Revision
+    private(set) var log: DecisionLog
+
     /// The transactions being stored, each with the newest decision that it makes durable.
     private(set) var continuations:
         [(ticket: StoreTicket, continuation: Continuation, decision: UInt64)] = []
@@ -91,41 +107,126 @@ struct Outbox: Sendable {
     private var responses: [(RequestID, DatabaseError?)] = []
     private var operationResponses: [(RequestID, Result<OperationID, DatabaseError>)] = []
 
-    // MARK: Transactions
-
-    mutating func store(
-        _ transaction: MetadataTransaction, then continuation: Continuation, decision: UInt64,
-        into effects: inout ControllerEffects
-    ) {
-        ticketsIssued += 1
-        let ticket = StoreTicket(ticketsIssued)
-        continuations.append((ticket, continuation, decision))
-        effects.append(.store(transaction, ticket))
+    init(_ durable: DurableState = DurableState(), revision: Revision = .none) {
+        (term, termRevision, self.revision) = (durable.term, durable.termRevision, revision)
+        log = DecisionLog(durable.decisions, durable.auditHead)
     }
 
-    /// Returns the continuation of a durable transaction, and the newest durable decision.
-    mutating func stored(_ ticket: StoreTicket) -> (then: Continuation, decision: UInt64) {
+    mutating func emit(_ effect: ControllerEffect) { effects.append(effect) }
+
+    // MARK: The term
+
+    mutating func beginNextTerm() { term = term.next() }
+
+    /// Stores the transaction that claims the term, which brings its own comparisons.
+    mutating func storeTakeOver(_ transaction: MetadataTransaction) {
+        issue(transaction, then: .takenOver)
+    }
+
+    /// Call when the transaction that claims the term has just become durable.
+    mutating func activate() {
+        (isActive, termRevision) = (true, revision)
+        map.begin(term: term)
+    }
+
+    // MARK: Transactions
+
+    /// Stores a transaction under this controller's term, together with what was decided in this step.
+    mutating func store(_ transaction: MetadataTransaction, then continuation: Continuation) {
+        precondition(isActive)
+        var fenced = transaction
+        log.write(into: &fenced)
+        fenced.comparisons.append(.init(key: StoreKey.term, modRevision: termRevision))
+        issue(fenced, then: continuation)
+    }
+
+    /// Stores a single change that nothing waits for.
+    mutating func store(_ change: MetadataChange) {
+        var transaction = MetadataTransaction()
+        transaction.changes = [change]
+        store(transaction, then: .nothing)
+    }
+
+    private mutating func issue(_ transaction: MetadataTransaction, then continuation: Continuation)
+    {
+        ticketsIssued += 1
+        let ticket = StoreTicket(ticketsIssued)
+        continuations.append((ticket, continuation, log.newest))
+        emit(.store(transaction, ticket))
+    }
+
+    /// Records that a transaction is durable, and returns its continuation.
+    mutating func stored(_ ticket: StoreTicket, at revision: Revision) -> Continuation {
         precondition(
             continuations.first?.ticket == ticket,
             "internal error: unexpected or out-of-order response from the metadata store")
         let (_, continuation, decision) = continuations.removeFirst()
-        return (continuation, decision)
+        log.recordStored(decision)
+        self.revision = max(self.revision, revision)
+        return continuation
     }
 
-    /// Whether a matching operation is being stored.
-    func isStoring(_ matches: (OperationRecord) -> Bool) -> Bool {
-        continuations.contains {
-            if case .operation(let change) = $0.continuation {
-                matches(change.record)
-            } else {
-                false
-            }
+    // MARK: Decisions
+
+    /// Records a decision in the log. It is stored with the next transaction, at the latest at the
+    /// end of the step, so a change is never stored without its decision.
+    ///
+    /// `groups` lists all groups if there are several. `cause` defaults to the current command.
+    /// `ago` is the event's age. `check` is stored as fields, or as text below format version 6.
+    mutating func decide(
+        _ text: String, event: ClusterEvent = .plain(.other),
+        kind: Decision.Kind = .decision, nodes: [NodeID] = [],
+        group: GroupID = .none, groups: [GroupID] = [], operation: OperationID = .none,
+        shard: ShardID = .none, table: String? = nil, cause: UInt64 = 0, ago: Nanoseconds = .zero,
+        check: DecisionCheck? = nil, links: EventLinks? = nil, in cluster: ClusterRecords
+    ) {
+        let fullText = check?.appended(to: text) ?? text
+        emit(.decided(fullText))
+        let clock = cluster.wallClock(cluster.now)
+        var decision = Decision(
+            number: log.next, at: clock - min(clock, ago.count / 1_000_000), nodes: nodes,
+            group: group, operation: operation, shard: shard, text: text)
+        if cluster.formatVersion >= .decisionOrigins {
+            decision.kind = kind
+            decision.groups = Array(groups.prefix(Self.groupsReportedMax))
+            decision.table = table ?? cluster.tableName(shard, operation)
+            decision.cause = cause == 0 ? log.command : cause
         }
+        if cluster.formatVersion >= .typedEvents {
+            decision.storedEvent = event
+            decision.links = links
+            decision.check = check
+        } else {
+            decision.text = fullText
+        }
+        if let check { log.count(check) }
+        log.add(decision)
     }
+
+    /// Logs an event with its own text, followed by `detail`.
+    mutating func decide(
+        _ event: ClusterEvent, detail: String = "", kind: Decision.Kind = .decision,
+        nodes: [NodeID] = [], groups: [GroupID] = [], in cluster: ClusterRecords
+    ) {
+        decide(
+            event.text(at: cluster.formatVersion) + detail, event: event, kind: kind, nodes: nodes,
+            groups: groups, in: cluster)
+    }
+
+    /// Stores an audit entry before its command's changes, so every effective command is logged.
+    mutating func audit(_ entry: AuditEntry, countMax: UInt64) {
+        var transaction = MetadataTransaction()
+        log.audit(entry, countMax: countMax, in: &transaction)
+        store(transaction, then: .nothing)
+    }
+
+    /// Names this audit log entry as the cause of subsequent decisions, or none if it is 0.
+    mutating func attributeDecisions(to entry: UInt64) { log.command = entry }
 
     // MARK: Commands
 
-    /// Sends a command with this step's batch; returns its id.
+    /// Sends a command with this step's batch, and returns its ID.
+    @discardableResult
     mutating func command(_ node: NodeID, _ action: NodeCommand.Action, _ target: Target) -> UInt64
     {
         commandsIssued += 1
@@ -161,13 +262,6 @@ struct Outbox: Sendable {
         nominations.append((group, nomination))
     }
 
-    mutating func takeNominations() -> [(group: GroupID, nomination: Nomination)] {
-        defer { nominations.removeAll() }
-        return nominations
-    }
-
-    mutating func beginMap(term: Term) { map.begin(term: term) }
-
     mutating func publish(_ change: MapChange) { changes.append(change) }
 
     mutating func respond(_ request: RequestID, _ error: DatabaseError?) {
@@ -180,7 +274,10 @@ struct Outbox: Sendable {
 
     // MARK: The end of a step
 
-    mutating func send(to nodes: Nodes, term: Term, into effects: inout ControllerEffects) {
+    /// Stores the step's nominations and remaining decisions, and then sends map changes, commands and responses.
+    mutating func endStep(sendingTo nodes: Nodes) {
+        if !nominations.isEmpty { storeNominations() }
+        if isActive, log.hasNew { store(MetadataTransaction(), then: .nothing) }
         if !changes.isEmpty {
             effects.append(.publish(map.append(changes)))
             changes.removeAll()
@@ -207,12 +304,25 @@ struct Outbox: Sendable {
         operationResponses.removeAll()
     }
 
-    /// Responds to every pending request, whether it waits for a table, an operation or the store,
-    /// or its response was about to be sent.
-    func dismiss(
-        _ tableRequests: [RequestID], _ operationRequests: [RequestID], _ error: DatabaseError,
-        into effects: inout ControllerEffects
-    ) {
+    private mutating func storeNominations() {
+        let list = exchange(&nominations, with: [])
+        var transaction = MetadataTransaction()
+        for (group, nomination) in list {
+            transaction.put(StoreKey.nomination(group)) { nomination.encode(into: &$0) }
+        }
+        store(transaction, then: .nominated(list))
+        let named = list.prefix(8).map {
+            "replica \($0.nomination.nominee) of group \($0.group) for term \($0.nomination.term)"
+        }
+        let rest = list.count > 8 ? " and \(list.count - 8) more" : ""
+        emit(.decided("nominates " + named.joined(separator: ", ") + rest))
+    }
+
+    /// Gives up the term and fails every pending request, whether it waits for a table, an operation or the
+    /// store, or its response was about to be sent.
+    mutating func resign(failing tableRequests: [RequestID], _ operationRequests: [RequestID]) {
+        isActive = false
+        let error = DatabaseError.notActive
         for request in tableRequests { effects.append(.response(request, error)) }
         for (request, known) in responses { effects.append(.response(request, known ?? error)) }
         for case .numbered(_, let request) in continuations.map(\.continuation) {
@@ -222,5 +332,11 @@ struct Outbox: Sendable {
         for request in operationRequests + stored + operationResponses.map(\.0) {
             effects.append(.operationResponse(request, .failure(error)))
         }
+    }
+}
+
+extension DatabaseError {
+    static var notActive: DatabaseError {
+        DatabaseError(.unavailable, "this controller is not the active controller; retry")
     }
 }

@@ -55,7 +55,7 @@ extension Forecaster {
         let decisions = decisions(since: start)
         for decision in decisions {
             var id = decision.operation
-            if let parent = controller.storedOperation(id)?.record.parent, parent != .none {
+            if let parent = controller.records.storedOperation(id)?.record.parent, parent != .none {
                 id = parent
             }
             if id != .none, let index = indexes[id] {

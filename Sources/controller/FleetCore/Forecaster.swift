@@ -116,7 +116,8 @@ public struct Forecaster {
             outages: outages(), events: events, omitted: omitted,
             nodes: nodes(before: before, after: after), dangers: fleet.dangers,
             lack: fleet.isControlled
-                ? fleet.controller.firstUnplaceableReplica(now: fleet.now)?.reason : nil,
+                ? fleet.controller.records.replicaPlanner.firstUnplaceableReplica(now: fleet.now)?
+                    .reason : nil,
             copiedBytes: fleet.model.copiedBytes - copied,
             notes: notes(hasCopied: fleet.model.copiedBytes > copied),
             advice: advice(since: start))

@@ -72,7 +72,10 @@ enum Repository {
         var readers = 0
         for path in Repository.swiftFiles(below: "Sources/controller/ControllerCore/Placement") {
             let text = try Repository.read(path)
-            guard text.contains("\nextension Controller {") else { continue }
+            guard
+                text.contains("\nextension ClusterRecords {")
+                    || text.contains("let cluster: ClusterRecords")
+            else { continue }
             readers += 1
             #expect(SourceText(text).lines(containing: "mutating") == [], "\(path)")
         }
@@ -85,12 +88,38 @@ enum Repository {
         for path in paths {
             let text = try Repository.read(path)
             for forbidden in [
-                "extension Controller ", "extension Controller:", "ControllerEffects",
+                "extension Controller ", "extension Controller:", "ControllerEffects", "Outbox",
+                "inout ClusterRecords",
             ] {
                 #expect(!text.contains(forbidden), "\(path) has \(forbidden)")
             }
         }
         #expect(paths.count > 10)
+    }
+
+    /// The controller only connects its parts, so no part may extend it.
+    @Test func onlyItsOwnFilesExtendTheController() throws {
+        let root = "Sources/controller/ControllerCore"
+        let extending = try Repository.swiftFiles(below: root).filter {
+            try Repository.read($0).contains(/extension Controller[ :]/)
+        }
+        #expect(
+            extending.sorted() == ["Routing", "Status"].map { "\(root)/Controller+\($0).swift" })
+    }
+
+    /// The compiler would prefer a default that names the concrete type to a machine's own generic method.
+    @Test func defaultsOfOperationMachinesAreGeneric() throws {
+        var count = 0
+        for path in Repository.swiftFiles(below: "Sources/controller/ControllerCore") {
+            for rest in try Repository.read(path).components(
+                separatedBy: "\nextension OperationMachine"
+            ).dropFirst() {
+                count += 1
+                #expect(
+                    !rest.components(separatedBy: "\n}\n")[0].contains("ClusterRecords"), "\(path)")
+            }
+        }
+        #expect(count > 0)
     }
 
     @Test func everyCModuleHasItsOneImporter() throws {

@@ -14,7 +14,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
 @Suite struct APIStateTests {
     private func bench(_ formatVersion: FormatVersion = .sixth) throws -> ControllerBench {
         let bench = try ControllerBench()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         return bench
     }
 

@@ -148,7 +148,7 @@ import Testing
         simulation.run(for: .seconds(5))
         #expect(simulation.store.durable.operations.first?.isPaused == true)
         let refusal = #expect(throws: DatabaseError.self) {
-            try simulation.controller?.checkFree(GroupID(2))
+            try simulation.controller?.records.checkFree(GroupID(2))
         }
         #expect(refusal?.message.contains("kvctl ops resume 1") == true)
         simulation.crashController()

@@ -65,7 +65,7 @@ import Testing
         #expect(successors(bench, leader: 3, term: 2, ahead: [all[0], all[1]]).isEmpty)
         // Nobody puts it there again.
         func transfer() throws {
-            _ = try bench.controller.planTransfer(of: GroupID(1), to: "node-1")
+            _ = try bench.controller.records.planTransfer(of: GroupID(1), to: "node-1")
         }
         let error = #expect(throws: DatabaseError.self) { try transfer() }
         #expect(error?.message.contains("clock") == true)

@@ -145,7 +145,7 @@ private struct Sample {
     @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
     func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(formatVersion: FormatVersion) throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         bench.step(.connectionClosed(ConnectionID(1)))
         let entry = try #require(
             bench.store.durable.decisions.last {

@@ -13,10 +13,10 @@ import Testing
     /// Whoever waits for the store is told when the controller stops to act.
     @Test func aControllerThatResignsAnswersEverybody() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.nodes.update(NodeID(3)) { $0.isHeld = true }
+        bench.controller.records.nodes.update(NodeID(3)) { $0.isHeld = true }
         bench.step(.clock(1_800_000_000_000))
         for node in [1, 2, 3] as [UInt32] {
-            bench.controller.nodes.update(NodeID(node)) { $0.formatVersions = .own() }
+            bench.controller.records.nodes.update(NodeID(node)) { $0.formatVersions = .own() }
         }
         bench.holdsStores = true
         let requests: [OperationRequest] = [
@@ -124,8 +124,8 @@ import Testing
         #expect(value(simulation, "split.rate")?.value == "3000")
         #expect(value(simulation, "split.rate")?.defaultValue == "2000")
         #expect(value(simulation, "split.rate")?.isDefault == false)
-        #expect(simulation.controller?.mode(of: .coldShards) == .off)
-        #expect(simulation.controller?.mode(of: .repair) == .auto)
+        #expect(simulation.controller?.records.mode(of: .coldShards) == .off)
+        #expect(simulation.controller?.records.mode(of: .repair) == .auto)
         #expect(value(simulation, "repair")?.isDefault == true)
         for number in 1...4 as ClosedRange<UInt64> {
             #expect(

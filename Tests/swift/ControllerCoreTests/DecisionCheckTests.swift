@@ -30,7 +30,7 @@ import Testing
         let bench = try ControllerBench()
         try #require(bench.controller.formatVersion < .sixth)
         var effects = ControllerEffects()
-        bench.controller.decide("balanced", check: check, now: bench.now, into: &effects)
+        bench.controller.withParts(into: &effects) { $1.decide("balanced", check: check, in: $0) }
         bench.step(.tick)
         let stored = try #require(bench.controller.storedDecisions.last)
         #expect(stored.check == nil)

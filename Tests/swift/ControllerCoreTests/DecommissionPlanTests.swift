@@ -23,7 +23,7 @@ import Testing
     private func plan(_ names: [String], _ simulation: ClusterSimulation) throws -> DecommissionPlan
     {
         let controller = try #require(simulation.controller)
-        return try DecommissionPlan(names, in: controller, now: simulation.now)
+        return try DecommissionPlan(names, in: controller.records, now: simulation.now)
     }
 
     private func expectRefusal(

@@ -21,7 +21,8 @@ import Testing
         #expect(cluster.simulation.store.durable.operations[0].reason.contains("grows by"))
         // The counts of replicas are now as uneven as can be.
         do throws(DatabaseError) {
-            let plan = try cluster.simulation.controller?.planRebalance(now: cluster.simulation.now)
+            let plan = try cluster.simulation.controller?.records.rebalancePlanner.planRebalance(
+                now: cluster.simulation.now)
             Issue.record("expected a refusal, got \(String(describing: plan))")
         } catch {
             #expect(error.message.hasPrefix("nothing to rebalance"), "\(error.message)")
@@ -66,7 +67,7 @@ import Testing
     @Test func aGroupThatFitsNowhereGivesHalfAway() {
         let cluster = FillingCluster(
             nodes: 6, room: 3 << 30, records: 300 << 30, elsewhere: 400 << 30)
-        cluster.simulation.controller?.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
+        cluster.simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         cluster.simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
         cluster.run(seconds: 60, growth: 32 << 20)
         #expect(

@@ -13,7 +13,7 @@ import Testing
 
     private static func bench(_ formatVersion: FormatVersion = .third) throws -> Bench {
         let bench = try Bench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         bench.step(.clock(1_000_000))
         return bench
     }
@@ -48,7 +48,7 @@ import Testing
         #expect(told.group == GroupID(1) && told.groups == [GroupID(1)])
         #expect(told.nodes == [NodeID(1), NodeID(2)])
         // When it happened, not when it was told.
-        #expect(told.at < bench.controller.wallClock(bench.now) - 900)
+        #expect(told.at < bench.controller.records.wallClock(bench.now) - 900)
         Self.beat(bench, for: .seconds(3))
         #expect(Self.told(bench, .leaders).count == 1)
         // What befell the node is told of its groups too.
@@ -210,7 +210,7 @@ import Testing
     @Test(arguments: [FormatVersion.fifth, .sixth])
     func theNextControllerDoesNotLogAnOpenFindingAgain(formatVersion: FormatVersion) throws {
         let bench = try Self.bench()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         let links = EventLinks(
             primary: [.init("node", "x")], related: [.init("table", "a"), .init("table", "b")])
         var finding = ObservedFinding(code: "RK020", text: "x is down for 5 s", links: links)

@@ -116,7 +116,7 @@ private final class GrayCluster {
         step(.start)
         step(.clock(1_800_000_000_000))
         for node: UInt32 in 1...4 { register(node) }
-        bench.controller.formatUpgrade = formatUpgrade
+        bench.controller.records.formatUpgrade = formatUpgrade
         run(seconds: 3)
     }
 
@@ -454,7 +454,7 @@ private final class GrayCluster {
         cluster.logDelay = [1: 600, 4: 600]
         cluster.run(seconds: 4)
         func form(isOptional: Bool) -> [UInt32] {
-            var placer = cluster.bench.controller.places(now: cluster.bench.now)
+            var placer = cluster.bench.controller.records.places(now: cluster.bench.now)
             return placer.form(
                 count: 4, sparesKept: 1, space: .beyondReserve, isOptional: isOptional
             ).map(\.node.rawValue)
@@ -494,7 +494,7 @@ private final class GrayCluster {
 
     @Test func aNetworkProbationSurvivesAFailoverAndThenEnds() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .seventh)
+        cluster.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .seventh)
         for _ in 0..<2 { cluster.flap(3) }
         try cluster.changeController()
         #expect(try cluster.node(3).probation.isActive)
@@ -526,7 +526,7 @@ private final class GrayCluster {
 
     @Test func probationGrowsAcrossChangesOfController() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
+        cluster.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .sixth)
         for crashes in 1...5 {
             cluster.restart([3])
             try cluster.changeController()
@@ -542,7 +542,7 @@ private final class GrayCluster {
 
     @Test func probationIsNotStoredWhileARollbackIsPossible() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .fifth)
+        cluster.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .fifth)
         for _ in 0..<2 { cluster.restart([3]) }
         #expect(try cluster.node(3).probation.isActive)
         #expect(cluster.bench.store.durable.probations.isEmpty)
@@ -652,10 +652,12 @@ private final class GrayCluster {
     @Test func anOperatorEndsAProbation() throws {
         let cluster = try GrayCluster()
         for _ in 0..<2 { cluster.restart([3]) }
-        var effects = ControllerEffects()
         func end() throws {
-            try cluster.bench.controller.endProbation(
-                of: "node-3", RequestID(1), now: cluster.bench.now, into: &effects)
+            var controller = cluster.bench.controller
+            defer { cluster.bench.controller = controller }
+            try controller.grayFailures.endProbation(
+                of: "node-3", RequestID(1), &controller.records, &controller.outbox)
+            controller.outbox.effects.removeAll()
         }
         try end()
         #expect(try cluster.node(3).probation.isIdle)
@@ -670,7 +672,7 @@ private final class GrayCluster {
         let cluster = try GrayCluster()
         for _ in 0..<2 { cluster.restart([1]) }
         func form(_ count: Int, _ space: ReplicaPlacer.SpaceRequirement) -> [UInt32] {
-            var placer = cluster.bench.controller.places(now: cluster.bench.now)
+            var placer = cluster.bench.controller.records.places(now: cluster.bench.now)
             return placer.form(count: count, space: space).map(\.node.rawValue)
         }
         #expect(form(3, .beyondReserve) == [2, 3], "for balancing")

@@ -90,7 +90,8 @@ import Testing
         let simulation = try cluster(nodes: nodes)
         let controller = try #require(simulation.controller)
         let target: MoveTarget = nodes == 3 ? .new : .any
-        let plan = try controller.plan(moveOf: ShardID(1), to: target, now: simulation.now)
+        let plan = try controller.records.shardPlanner.plan(
+            moveOf: ShardID(1), to: target, now: simulation.now)
         #expect(plan.method?.kind == (nodes == 3 ? .handover : .copy))
         #expect(plan.formsOn.first?.node != simulation.leader(of: GroupID(1)))
     }
@@ -98,7 +99,7 @@ import Testing
     @Test func aSplitFormsAGroupOnTheSameDisksInsteadOfCopyingToOthers() throws {
         let simulation = try cluster(disks: ["/a", "/b"])
         let controller = try #require(simulation.controller)
-        let named = try controller.plan(
+        let named = try controller.records.shardPlanner.plan(
             moveOf: ShardID(1), to: .group(GroupID(2)), now: simulation.now)
         try #require(named.method?.kind == .copy)
         simulation.operate(1, .split(SplitRequest(table: "t", at: Bytes("f".utf8))))
@@ -114,7 +115,7 @@ import Testing
         simulation.run(for: .seconds(2))
         let controller = try #require(simulation.controller)
         func plan(forcesCopy: Bool) -> ShardPlan? {
-            try? controller.plan(
+            try? controller.records.shardPlanner.plan(
                 moveOf: ShardID(1), to: .group(GroupID(2)), forcesCopy: forcesCopy,
                 now: simulation.now)
         }
@@ -154,7 +155,7 @@ import Testing
         try #require(simulation.controller?.rules.repair.pauseReason != nil)
         for index in 0..<2 { simulation.faults[index].refusesHandovers = true }
         let controller = try #require(simulation.controller)
-        let plan = try controller.plan(
+        let plan = try controller.records.shardPlanner.plan(
             moveOf: ShardID(1), to: .group(GroupID(2)), now: simulation.now)
         var effects = ControllerEffects()
         simulation.controller?.execute(

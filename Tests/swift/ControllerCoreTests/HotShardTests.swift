@@ -148,16 +148,17 @@ import Testing
         simulation.run(for: .seconds(2))
         var controller = try #require(simulation.controller)
         let shard = try #require(controller.shards[ShardID(1)])
-        let leader = try #require(controller.serving(shard.group))
+        let leader = try #require(controller.records.serving(shard.group))
         let newest = Bytes("k00039".utf8)
         let load = ShardLoad(
             shard: shard.id, epoch: shard.epoch, reads: reads, writes: 7_000,
             spread: KeySpread([KeySpread.Mark(key: newest, below: 990)]))
         // The group's figure lags behind its shard's.
         let group = GroupLoad(group: shard.group, reads: 0, writes: 5_000)
-        controller.observe(
-            LoadReport(groups: [group], shards: [load]), of: leader, now: controller.now)
-        let input = BalanceInput(controller, scope: .everything)
+        var recorder = LoadRecorder()
+        recorder.observe(
+            LoadReport(groups: [group], shards: [load]), of: leader, &controller.records)
+        let input = BalanceInput(controller.records, scope: .everything)
         var balancer = Balancer(firstCheckID: 0)
         for second in 0...30 as ClosedRange<UInt64> {
             balancer.observe(input.snapshot, shards: input, now: controller.now + .seconds(second))
@@ -168,7 +169,7 @@ import Testing
         #expect(plan?.work.cut == (reads > 0 ? newest : nil), "\(turn.impasses)")
         #expect(plan?.movesUpper != false)
         let reason = try #require(turn.step?.wanted.reason ?? turn.impasses.first?.problem)
-        #expect(reason.contains("serves \(Controller.counted(load.operations)) requests/s"))
+        #expect(reason.contains("serves \(groupedDigits(load.operations)) requests/s"))
     }
 
     @Test func aSpareIsTakenOnlyWhenEveryNodeIsBusy() {

@@ -60,7 +60,7 @@ import Testing
         let simulation = cluster()
         simulation.traffic = rule == .hotShard ? .even(40, rate: 100) : .even(40, bytes: 2 << 30)
         simulation.run(for: .seconds(15))
-        #expect(simulation.controller?.keyspaceExcesses(now: simulation.now).count == 1)
+        #expect(simulation.controller?.records.keyspaceExcesses(now: simulation.now).count == 1)
         expectActionOnlyAfterOptIn(simulation, by: rule)
     }
 
@@ -78,7 +78,7 @@ import Testing
         configure(simulation, "balance.cpu.percent", "2")
         simulation.traffic = .even(40, rate: 150)
         simulation.run(for: .seconds(30))
-        #expect(simulation.controller?.keyspaceExcesses(now: simulation.now).count == 1)
+        #expect(simulation.controller?.records.keyspaceExcesses(now: simulation.now).count == 1)
         expectActionOnlyAfterOptIn(simulation, by: .hotShard)
     }
 

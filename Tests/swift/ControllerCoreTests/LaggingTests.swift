@@ -154,7 +154,7 @@ import Testing
         // By then it is 10 s behind, and `lag.after` has passed again.
         pass(bench, seconds: Int(1_000 / (100 - percent)) + 4, from: 190, step)
         #expect(lagging(bench) == [NodeID(3)])
-        #expect(bench.controller.isLosingGround(ReplicaID(3)))
+        #expect(bench.controller.records.isLosingGround(ReplicaID(3)))
         let operation = try #require(bench.store.durable.operations.first)
         #expect(operation.old.node == NodeID(3) && operation.new.node == NodeID(4))
         // Being within half of `lag.entries` is no recovery.
@@ -190,12 +190,12 @@ import Testing
     @Test func aFollowerThatMakesUpForALongPauseIsLeftAlone() throws {
         let bench = try cluster(("lag.after", "20s"))
         pass(bench, seconds: 15) { count in (1_000 + UInt64(count) * 4, [3: 1_000], nil) }
-        #expect(bench.controller.isLosingGround(ReplicaID(3)))
+        #expect(bench.controller.records.isLosingGround(ReplicaID(3)))
         pass(bench, seconds: 45, from: 150) { count in
             (1_000 + UInt64(count) * 4, [3: 1_000 + UInt64(count - 149) * 5], nil)
         }
-        #expect(!bench.controller.isUpToDate(ReplicaID(3)))
-        #expect(!bench.controller.isLosingGround(ReplicaID(3)))
+        #expect(!bench.controller.records.isUpToDate(ReplicaID(3)))
+        #expect(!bench.controller.records.isLosingGround(ReplicaID(3)))
         #expect(bench.store.notices(group: GroupID(1)).isEmpty)
     }
 
@@ -282,7 +282,7 @@ import Testing
         pass(bench, seconds: 10) { count in (last(count), [3: 1_000], nil) }
         let wish = "first wait until node-3 has caught up, with kvctl cluster wait"
         #expect(maintain(bench, 1, "node-2")?.hasSuffix(wish) == true)
-        #expect(!bench.controller.isUpToDate(ReplicaID(3)) && lagging(bench).isEmpty)
+        #expect(!bench.controller.records.isUpToDate(ReplicaID(3)) && lagging(bench).isEmpty)
         pass(bench, seconds: 1, from: 100) { count in
             (last(count), [3: 1_000 + UInt64(count - 99) * 20], nil)
         }
@@ -290,7 +290,7 @@ import Testing
         pass(bench, seconds: 1, from: 110) { count in
             (last(count), [3: min(last(count) - 1, 1_000 + UInt64(count - 99) * 20)], nil)
         }
-        #expect(bench.controller.isUpToDate(ReplicaID(3)))
+        #expect(bench.controller.records.isUpToDate(ReplicaID(3)))
         #expect(maintain(bench, 3, "node-2") == nil)
     }
 
@@ -322,9 +322,9 @@ import Testing
         let bench = try justBegun()
         bench.beat(1, node: 1, [Bench.report(replica: 1, term: 0, last: (0, 0))])
         beat(bench, last: 1, match: [3: 0])
-        #expect(bench.controller.isUpToDate(ReplicaID(3)))
+        #expect(bench.controller.records.isUpToDate(ReplicaID(3)))
         pass(bench, seconds: 3) { _ in (1, [3: 0], nil) }
-        #expect(!bench.controller.isUpToDate(ReplicaID(3)))
+        #expect(!bench.controller.records.isUpToDate(ReplicaID(3)))
     }
 
     @Test func aControllerThatHasJustBegunWaitsForWhatIsBehind() throws {

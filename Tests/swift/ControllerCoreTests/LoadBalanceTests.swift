@@ -228,13 +228,13 @@ import Testing
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 400 << 30 }
         simulation.run(for: .seconds(2))
         let controller = try #require(simulation.controller)
-        var plan = try controller.plan(
+        var plan = try controller.records.shardPlanner.plan(
             moveOf: ShardID(1), to: .found(GroupID(2)), now: controller.now)
         plan.work.bytes = 200 << 30
         var admission = StepAdmission()
-        try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
+        try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller.records)
         #expect(throws: DatabaseError.self) {
-            try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
+            try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller.records)
         }
     }
 
@@ -248,7 +248,9 @@ import Testing
             load: Load(leader: 200_000, follower: 0, requests: requests),
             relieved: NodeLoad(id: NodeID(1), cost: 500_000, imbalance: 3_000))
         var grounds: String?
-        if case .shard(let plan, _) = try controller.plan(step) { grounds = plan.grounds }
+        if case .shard(let plan, _) = try controller.records.shardPlanner.plan(step) {
+            grounds = plan.grounds
+        }
         #expect(grounds == "this shifts about 40 % of the node's load" + suffix)
     }
 
@@ -260,7 +262,9 @@ import Testing
         }
         simulation.run(for: .seconds(15))
         if isRequested {
-            let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+            let plan = try #require(
+                try simulation.controller?.records.rebalancePlanner.planRebalance(
+                    now: simulation.now))
             #expect(plan.after.groups.map(\.bytes) == [44 << 30, 25 << 30])
             ask(simulation, .rebalance)
         }
@@ -316,7 +320,8 @@ import Testing
         ask(simulation, .configure(name: "rebalance", value: "off"))
         simulation.run(for: .seconds(25))
         #expect(rates(simulation) == [1_200, 0, 0], why(simulation))
-        let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+        let plan = try #require(
+            try simulation.controller?.records.rebalancePlanner.planRebalance(now: simulation.now))
         #expect(plan.after.nodes.map(\.operations) == [400, 400, 400])
         ask(simulation, .rebalance)
         simulation.run(for: .seconds(60))
@@ -328,9 +333,12 @@ import Testing
         let simulation = busyShard(
             ("split.hot", "off"), ("rebalance", "off"), ("split.sustain", "1h"))
         simulation.run(for: .seconds(10))
-        #expect((try? simulation.controller?.planRebalance(now: simulation.now)) == nil)
+        #expect(
+            (try? simulation.controller?.records.rebalancePlanner.planRebalance(now: simulation.now))
+                == nil)
         ask(simulation, .configure(name: "split.hot", value: "auto"))
-        let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+        let plan = try #require(
+            try simulation.controller?.records.rebalancePlanner.planRebalance(now: simulation.now))
         #expect(plan.steps.count > 1)
         #expect(plan.bytes == plan.before.groups[0].bytes - plan.after.groups[0].bytes)
         ask(simulation, .rebalance)

@@ -27,7 +27,7 @@ private final class CopyBench {
             bench.register(
                 UInt64(node), ControllerBench.registration("node-\(node)", isSpare: true))
         }
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         pass(1)
         if replaces { ask(.replace(node: "node-3", group: GroupID(1), with: "node-4")) }
         pass(1)
@@ -246,7 +246,7 @@ private final class CopyBench {
         let cluster = try CopyBench()
         func estimate() throws -> TimeEstimate {
             let status = try #require(cluster.operation)
-            return cluster.bench.controller.timeEstimate(of: status, now: cluster.bench.now)
+            return cluster.bench.controller.records.timeEstimate(of: status, now: cluster.bench.now)
         }
         // Long enough for the wait before the first slice to stop counting.
         cluster.copy(for: 12)

@@ -84,7 +84,7 @@ import Testing
             #expect(Array(controller.storedDecisions) == durable.decisions)
             let isBehind =
                 controller.operations.count > durable.operations.count
-                || controller.log.decisions.count > durable.decisions.count
+                || controller.outbox.log.decisions.count > durable.decisions.count
             if isBehind { untold += 1 }
             simulation.run(for: .microseconds(100))
         }
@@ -381,7 +381,7 @@ import Testing
         simulation.run(for: .seconds(20))
         #expect(placed(simulation, on: 1) == [])
         #expect(placed(simulation, on: 3).count == 2)
-        #expect(simulation.controller?.obstacleToRebalance() == nil)
+        #expect(simulation.controller?.records.obstacleToRebalance() == nil)
     }
 
     /// A node is to be emptied, and its replicas could only be made anew where they were.

@@ -441,7 +441,7 @@ import Testing
     @Test func aGroupGoesOnWithTheOwnersThatAreLeft() throws {
         let (simulation, group, lost) = try Self.bereft(seed: 21)
         let controller = try #require(simulation.controller)
-        let plan = try controller.planOwnerLoss(of: group, from: nil, now: simulation.now)
+        let plan = try controller.records.planOwnerLoss(of: group, from: nil, now: simulation.now)
         #expect(plan.left.count == 1 && plan.lost.count == 2 && plan.tables.map(\.name) == ["q"])
         // Repair may add the next owner within milliseconds.
         simulation.operate(8, .configure(name: "repair", value: "off"))
@@ -466,7 +466,7 @@ import Testing
     @Test func nothingIsLostThatIsOnMoreDisksThanAreGone() throws {
         let (simulation, group, _) = try Self.bereft(seed: 22, wish: QuorumTableOptions(writes: 3))
         let controller = try #require(simulation.controller)
-        let plan = try controller.planOwnerLoss(of: group, from: nil, now: simulation.now)
+        let plan = try controller.records.planOwnerLoss(of: group, from: nil, now: simulation.now)
         #expect(plan.tables.isEmpty)
     }
 
@@ -703,7 +703,7 @@ import Testing
         let node = simulation.nodes[index]
         simulation.operate(10, .setWeight(node: node.name, weight: 0))
         simulation.run(for: .seconds(10))
-        #expect(simulation.controller?.hasHintReplica(node.id) == false)
+        #expect(simulation.controller?.records.hasHintReplica(node.id) == false)
     }
 
     /// It may have taken writes since it last said that it keeps none.
@@ -714,7 +714,7 @@ import Testing
         simulation.run(for: .seconds(2))
         simulation.operate(10, .setWeight(node: node.name, weight: 0))
         simulation.run(for: .seconds(60))
-        #expect(simulation.controller?.hasHintReplica(node.id) == true)
+        #expect(simulation.controller?.records.hasHintReplica(node.id) == true)
     }
 
     /// A table on five nodes, and the node of a substitute.

@@ -20,7 +20,7 @@ import Testing
         options.settings.replicasDefault = replicas
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(4))
-        simulation.controller?.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         simulation.operate(90, .configure(name: "rebalance", value: "off"))
         simulation.request(1, ControllerSimulationTests.create("t", splits: ["m"]))
         simulation.run(for: .seconds(2))
@@ -46,7 +46,7 @@ import Testing
         let (simulation, lost) = cluster(seed: 1, replicas: replicas)
         #expect(simulation.leader(of: GroupID(1)) == nil)
         let plan = try #require(
-            try simulation.controller?.planQuorumRecovery(
+            try simulation.controller?.records.planQuorumRecovery(
                 of: GroupID(1), from: nil, now: simulation.now))
         #expect(plan.replicas.count { $0.isLeft } == replicas / 2)
         #expect(plan.lostEntries == 0)
@@ -114,7 +114,7 @@ import Testing
     /// The nodes that were taken for lost run after all, unheard here.
     @Test func aRevivalEndsOnceItsReplicaFollowsALeader() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         /// Only node 3 is heard. Returns how often it is told to go on alone.
         func pass(_ duration: Nanoseconds, following leader: ReplicaID) -> Int {
             let end = bench.now + duration
@@ -140,7 +140,7 @@ import Testing
     /// more.
     private func unsent() throws -> ControllerBench {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         let end = bench.now + .seconds(6)
         while bench.now < end {
             bench.beat(1, node: 1, [ControllerBench.report(replica: 1, term: 1, last: (1, 10))])
@@ -224,7 +224,7 @@ import Testing
     /// Of three replicas two are lost, the log ends at entry 10, and the first goes on alone.
     private func revived() throws -> ControllerBench {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         for node: UInt64 in 2...3 { bench.step(.connectionClosed(ConnectionID(node))) }
         pass(.seconds(6), in: bench, leads: false)
         bench.step(.operationRequest(RequestID(1), .revive(GroupID(1), from: nil)))
@@ -290,7 +290,7 @@ import Testing
     @Test(arguments: [(0, 0), (10, 0), (10, 1)] as [(UInt64, UInt32)])
     func theLastReplicaMayTakeItselfForALearner(entries: UInt64, leader: UInt32) throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var report = ControllerBench.report(replica: 3, term: 1, last: (min(1, entries), entries))
         (report.role, report.leader) = (.learner, ReplicaID(leader))
         var effects: [ControllerEffect] = []
@@ -314,7 +314,7 @@ import Testing
         throws
     {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.ids.replica = issued
+        bench.controller.records.ids.replica = issued
         bench.register(4, ControllerBench.registration("node-4"))
         var leader = ControllerBench.report(replica: 1, leads: true, term: 1, last: (1, 10))
         leader.members = (0..<members).map {
@@ -332,7 +332,7 @@ import Testing
     /// Node 2 was put back from a copy, and has more than node 3, which lagged for long.
     @Test func aReplicaThatLacksEntriesMayHaveTheMost() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var older = ControllerBench.report(replica: 2, term: 1, last: (1, 14))
         older.role = .learner
         for _ in 0..<50 {
@@ -341,7 +341,7 @@ import Testing
             bench.pass(.milliseconds(120))
         }
         for (wanted, chosen) in [(nil, 2), ("node-2", 2), ("node-3", 3)] as [(String?, UInt32)] {
-            let plan = try bench.controller.planQuorumRecovery(
+            let plan = try bench.controller.records.planQuorumRecovery(
                 of: GroupID(1), from: wanted, now: bench.now)
             #expect(plan.chosen.node == NodeID(chosen))
         }
@@ -350,7 +350,7 @@ import Testing
     /// Node 4 was to take the place of node 3, which lagged, and has caught up.
     @Test func aNewReplicaThatIsAheadOfTheSurvivorIsKept() throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var registration = ControllerBench.registration("node-4")
         registration.formatVersions = .own()
         bench.register(4, registration)
@@ -448,7 +448,7 @@ import Testing
     /// The third node never created its replica, and says so when the group is already without it.
     @Test func aLateOutcomeOfAReplicaThatIsGoneChangesNothing() throws {
         let bench = try ControllerBench.threeNodes(hosts: 2)
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var alone = ControllerBench.report(replica: 1, leads: true, term: 2, last: (2, 11))
         alone.members = [
             MemberReport(

@@ -14,7 +14,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
 @Suite struct QuotaTests {
     private func bench(_ formatVersion: FormatVersion = .sixth) throws -> ControllerBench {
         let bench = try ControllerBench()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         return bench
     }
 

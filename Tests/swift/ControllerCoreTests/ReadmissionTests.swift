@@ -81,14 +81,14 @@ import Testing
     @Test(arguments: [false, true])
     func aReplacedReplicaIsDeletedOnlyWhileItsGroupHasAMajority(hasMajority: Bool) throws {
         let bench = try displaced()
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
         bench.beat(4, node: 4, incarnation: 4)
         bench.controller.pendingDeletions.keep(
             RetiredReplica(
                 group: GroupID(1), replica: ReplicaID(9), node: NodeID(4), reason: "replaced",
                 end: nil))
-        bench.controller.pendingDeletions.retiredLookAt = .origin
+        bench.controller.records.pendingDeletions.retiredLookAt = .origin
         let commands = (bench.pass(.milliseconds(40)) + bench.beat(4, node: 4, incarnation: 4))
             .commands
         let isDeleted = commands.contains {

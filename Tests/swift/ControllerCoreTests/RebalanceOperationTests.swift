@@ -50,7 +50,8 @@ import Testing
         #expect(Self.placed(simulation) == [4, 4, 4, 0])
         simulation.run(for: .seconds(600))
         #expect(Self.placed(simulation) == [4, 4, 4, 0], "the rule is off")
-        let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+        let plan = try #require(
+            try simulation.controller?.records.rebalancePlanner.planRebalance(now: simulation.now))
         #expect(plan.before.nodes.map(\.replicas) == [4, 4, 4, 0])
         #expect(plan.after.nodes.map(\.replicas) == [3, 3, 3, 3])
         #expect(plan.steps.count >= 3 && !plan.isCut)
@@ -77,7 +78,8 @@ import Testing
         for index in 8..<12 { simulation.traffic?.keys[index].rate = 225 }
         simulation.run(for: .seconds(20))
         #expect(simulation.rates() == [GroupID(1): 1_800, GroupID(2): 0])
-        let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+        let plan = try #require(
+            try simulation.controller?.records.rebalancePlanner.planRebalance(now: simulation.now))
         #expect(plan.after.groups.map(\.operations) == [900, 900])
         simulation.operate(1, .rebalance)
         simulation.run(for: .seconds(60))

@@ -209,16 +209,18 @@ import Testing
             bench.register(connection, Bench.registration(name))
         }
         for second in 0..<5 {
-            #expect(bench.controller.unreachedNodes(now: bench.now).isEmpty == (second < 4))
+            #expect(bench.controller.records.unreachedNodes(now: bench.now).isEmpty == (second < 4))
             bench.step(.unreachable(ConnectionID(2), node: NodeID(1)))
             bench.beat(1, node: 1)
             bench.pass(.seconds(1))
         }
-        let found = bench.controller.unreachedNodes(now: bench.now)
+        let found = bench.controller.records.unreachedNodes(now: bench.now)
         #expect(found.map(\.node.name) == ["a"])
         #expect(found.map(\.by) == ["b"])
         bench.pass(.seconds(5))
-        #expect(bench.controller.unreachedNodes(now: bench.now).isEmpty, "nobody says so any more")
+        #expect(
+            bench.controller.records.unreachedNodes(now: bench.now).isEmpty,
+            "nobody says so any more")
     }
 
     @Test func onlyPersistentReportersOfAnUnreachableNodeAreNamed() throws {
@@ -233,7 +235,7 @@ import Testing
             bench.beat(1, node: 1)
             bench.pass(.seconds(1))
         }
-        #expect(bench.controller.unreachedNodes(now: bench.now).map(\.by) == ["c", "d"])
+        #expect(bench.controller.records.unreachedNodes(now: bench.now).map(\.by) == ["c", "d"])
     }
 
     @Test func aLostAnswerDoesNotCostTheIdentity() throws {

@@ -216,7 +216,7 @@ import Testing
         simulation.run(for: .seconds(44))
         #expect(replaced(simulation) == [] && simulation.controller?.repairDelays.count == 1)
         #expect(waits(simulation).map { $0.text.contains("one zone a majority") } == [true])
-        #expect(simulation.controller?.canReplace(in: GroupID(1)) == true)
+        #expect(simulation.controller?.records.canReplace(in: GroupID(1)) == true)
         simulation.run(for: .seconds(6))
         #expect(replaced(simulation) == [1])
     }

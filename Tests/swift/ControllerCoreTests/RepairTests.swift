@@ -121,7 +121,7 @@ import Testing
         }
         simulation.run(for: .seconds(10))
         #expect(simulation.controller?.nodes.elements.count { $0.isDegraded } == 3)
-        #expect(simulation.controller?.obstacleToRebalance() == nil)
+        #expect(simulation.controller?.records.obstacleToRebalance() == nil)
         simulation.faults[3].freeBytes = 1 << 39
         simulation.start(node: 3)
         simulation.run(for: .seconds(60))
@@ -386,7 +386,7 @@ import Testing
         var isCancelled: Bool { simulation.controller?.operations[copy]?.record.step == .cancelled }
         func postponeDeletions() {
             guard isDeletionLate, let now = simulation.controller?.now else { return }
-            simulation.controller?.pendingDeletions.retiredLookAt = now + .milliseconds(200)
+            simulation.controller?.records.pendingDeletions.retiredLookAt = now + .milliseconds(200)
         }
         simulation.run(for: .seconds(15)) {
             postponeDeletions()
@@ -515,7 +515,7 @@ import Testing
     /// What lacks comes back with none of the nodes that are waited for.
     @Test func revivedGroupsGetTheirReplicasWhileRepairWaits() throws {
         let simulation = cluster(seed: 12, nodes: 5) { $0.settings.groupsInitial = 5 }
-        simulation.controller?.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        simulation.controller?.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         func groups(on index: Int) -> Set<GroupID> { Set(placed(simulation, on: index)) }
         // Some groups lose two replicas, and either node has one of another group.
         let pairs = (0..<5).flatMap { first in (0..<first).map { (first, $0) } }
@@ -584,9 +584,9 @@ import Testing
         let lost = simulation.store.durable.groups[0].group.placements.prefix(2)
         for placement in lost { simulation.crash(node: index(simulation, of: placement.node)) }
         simulation.run(for: .seconds(60))
-        #expect(simulation.controller?.obstacleToRebalance() != nil)
+        #expect(simulation.controller?.records.obstacleToRebalance() != nil)
         simulation.run(for: .seconds(600))
-        #expect(simulation.controller?.obstacleToRebalance() == nil)
+        #expect(simulation.controller?.records.obstacleToRebalance() == nil)
     }
 
     /// Nothing brings it back, and nothing can be saved from its nodes.
@@ -614,10 +614,10 @@ import Testing
         func refusals() -> [String] {
             why(simulation).filter { $0.hasPrefix("repair of group 1: ") }
         }
-        #expect(simulation.controller?.canReplace(in: GroupID(1)) == true)
+        #expect(simulation.controller?.records.canReplace(in: GroupID(1)) == true)
         simulation.run(for: .seconds(600))
         #expect(refusals().count == 1, "\(refusals())")
-        #expect(simulation.controller?.canReplace(in: GroupID(1)) == false)
+        #expect(simulation.controller?.records.canReplace(in: GroupID(1)) == false)
     }
 
     @Test func onlyWhatBringsTheLostReplicaBackRepairs() throws {
@@ -638,11 +638,12 @@ import Testing
         simulation.run(for: .milliseconds(500))
         let id = try #require(simulation.operationResponses[RequestID(1)]).get()
         let controller = { simulation.controller }
-        #expect(controller()?.operation(replacing: [moved.replica], of: group.id)?.id == id)
-        #expect(controller()?.operation(replacing: [lost.replica, .none], of: group.id) == nil)
+        #expect(controller()?.records.operation(replacing: [moved.replica], of: group.id)?.id == id)
+        #expect(
+            controller()?.records.operation(replacing: [lost.replica, .none], of: group.id) == nil)
         simulation.operate(2, .pause(id))
         simulation.run(for: .milliseconds(100))
-        #expect(controller()?.operation(replacing: [moved.replica], of: group.id) == nil)
+        #expect(controller()?.records.operation(replacing: [moved.replica], of: group.id) == nil)
     }
 
     @Test func aRefusalIsSaidAgainOnceItHasLeftTheLog() {
@@ -693,7 +694,8 @@ import Testing
         let controller = try #require(simulation.controller)
         var (count, last) = (0, GroupID.none)
         repeat {
-            let found = controller.unplaceableReplicas(after: last, count: 1, now: simulation.now)
+            let found = controller.records.replicaPlanner.unplaceableReplicas(
+                after: last, count: 1, now: simulation.now)
             (count, last) = (count + found.replicas, found.last)
         } while last != .none
         #expect(count == lacking)

@@ -17,7 +17,7 @@ final class SecurityBench {
 
     init(store: SimulatedStore = SimulatedStore(), accepts: Bool = true) throws {
         bench = try ControllerBench(store: store)
-        bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .third)
+        bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .third)
         bench.step(.clock(Self.clock))
         if accepts { try ask(.accept(Self.authority(1))) }
     }
@@ -384,7 +384,7 @@ private let node2 = Identity(.node, "node-2")
 @Suite struct SecurityChangeTests {
     @Test func nothingIsStoredBelowItsLevel() throws {
         let bench = try SecurityBench(accepts: false)
-        bench.bench.controller.formatUpgrade = FormatUpgrade(formatVersion: .second)
+        bench.bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         #expect(
             bench.refusal(.accept(SecurityBench.authority(1)))?.contains("kvctl upgrade status")
                 == true)
@@ -637,7 +637,7 @@ private let node2 = Identity(.node, "node-2")
         bench.step(.foundSecurity(Self.founded))
         #expect(bench.store.durable.security.state.mode == .open)
         // The node is not asked to mark its disks here.
-        bench.controller.formatUpgrade = try FormatUpgrade { key in
+        bench.controller.records.formatUpgrade = try FormatUpgrade { key in
             key == StoreKey.formatVersion
                 ? FormatVersionMarker(level: 3, version: "").encode()
                 : bench.store.records[key]?.value

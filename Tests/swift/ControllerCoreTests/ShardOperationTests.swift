@@ -77,7 +77,7 @@ import Testing
         func rollback(_ request: UInt64) throws -> String? {
             let response = try #require(simulation.operationResponses[RequestID(request)])
             let id = try response.get()
-            return simulation.controller?.rollback(of: id)?.replacing("\(id)", with: "ID")
+            return simulation.controller?.records.rollback(of: id)?.replacing("\(id)", with: "ID")
         }
         simulation.holdsCopies = true
         simulation.operate(1, .move(ShardID(1), to: .any))
@@ -375,10 +375,12 @@ import Testing
     private func propose(_ simulation: ClusterSimulation, _ shard: ShardID) throws {
         var effects = ControllerEffects()
         let plan = try #require(
-            try simulation.controller?.plan(moveOf: shard, to: .any, now: simulation.now))
-        simulation.controller?.start(
-            plan, origin: "another rule", reason: "a test", isProposal: true, now: simulation.now,
-            into: &effects)
+            try simulation.controller?.records.shardPlanner.plan(
+                moveOf: shard, to: .any, now: simulation.now))
+        simulation.controller?.withParts(into: &effects) {
+            OperationStarter.start(
+                plan, origin: "another rule", reason: "a test", isProposal: true, &$0, &$1)
+        }
         simulation.take(effects)
     }
 

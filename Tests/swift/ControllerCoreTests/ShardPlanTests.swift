@@ -32,7 +32,7 @@ import Testing
             -> String
         {
             message {
-                _ = try controller.plan(
+                _ = try controller.records.shardPlanner.plan(
                     split: SplitRequest(
                         table: table, shard: shard, at: at.map { Bytes($0.utf8) }, to: to),
                     now: simulation.now)
@@ -40,11 +40,15 @@ import Testing
         }
         func move(_ shard: UInt32, _ target: MoveTarget) -> String {
             message {
-                _ = try controller.plan(moveOf: ShardID(shard), to: target, now: simulation.now)
+                _ = try controller.records.shardPlanner.plan(
+                    moveOf: ShardID(shard), to: target, now: simulation.now)
             }
         }
         func merge(_ shard: UInt32) -> String {
-            message { _ = try controller.plan(mergeOf: ShardID(shard), now: simulation.now) }
+            message {
+                _ = try controller.records.shardPlanner.plan(
+                    mergeOf: ShardID(shard), now: simulation.now)
+            }
         }
         #expect(Golden.mismatch(split("x", nil), "unknown table") == nil)
         #expect(
@@ -72,10 +76,11 @@ import Testing
         let simulation = HotShardTests.cluster(seed: 23, .even(40, rate: 50), splits: ["k00020"])
         simulation.run(for: .seconds(2))
         let controller = try #require(simulation.controller)
-        let now = controller.nodes.elements.map { controller.load(ofNode: $0.record.id) }
+        let now = controller.nodes.elements.map { controller.records.load(ofNode: $0.record.id) }
         #expect(now.reduce(0) { $0 + $1.operations } == 2_000)
         for target in [MoveTarget.group(GroupID(2)), .new] {
-            let plan = try controller.plan(moveOf: ShardID(1), to: target, now: simulation.now)
+            let plan = try controller.records.shardPlanner.plan(
+                moveOf: ShardID(1), to: target, now: simulation.now)
             #expect(plan.nodesBefore == now, "\(target)")
             #expect(plan.nodesAfter.reduce(0) { $0 + $1.operations } == 2_000, "\(target)")
         }
@@ -133,7 +138,8 @@ import Testing
         simulation.run(for: .seconds(1))
         let request = SplitRequest(table: "t", to: .any)
         let idle = try #require(
-            try simulation.controller?.plan(split: request, now: simulation.now))
+            try simulation.controller?.records.shardPlanner.plan(
+                split: request, now: simulation.now))
         #expect(idle.work.cut == middle && idle.movesUpper && idle.bytes == 500)
         #expect(Golden.mismatch(idle.grounds, "split by size") == nil)
         simulation.loads[GroupID(1)] = LoadReport(
@@ -144,7 +150,8 @@ import Testing
             ])
         simulation.run(for: .seconds(1))
         let busy = try #require(
-            try simulation.controller?.plan(split: request, now: simulation.now))
+            try simulation.controller?.records.shardPlanner.plan(
+                split: request, now: simulation.now))
         // The lower half has less to copy.
         #expect(busy.work.cut == half && !busy.movesUpper && busy.work.moving == ShardID(1))
         #expect(Golden.mismatch(busy.grounds, "split by load") == nil)
@@ -157,16 +164,17 @@ import Testing
         for index in simulation.nodes.indices { simulation.faults[index].freeBytes = 1 << 20 }
         simulation.run(for: .seconds(1))
         let alone = try #require(
-            try simulation.controller?.plan(split: request, now: simulation.now))
+            try simulation.controller?.records.shardPlanner.plan(
+                split: request, now: simulation.now))
         #expect(!alone.moves && alone.formsOn.isEmpty)
         #expect(Golden.mismatch(alone.grounds, "split in place") == nil)
         let refused = message {
-            _ = try simulation.controller?.plan(
+            _ = try simulation.controller?.records.shardPlanner.plan(
                 moveOf: ShardID(1), to: .any, now: simulation.now)
         }
         #expect(Golden.mismatch(refused, "no target") == nil)
         let full = message {
-            _ = try simulation.controller?.plan(
+            _ = try simulation.controller?.records.shardPlanner.plan(
                 moveOf: ShardID(1), to: .group(GroupID(2)), now: simulation.now)
         }
         #expect(Golden.mismatch(full, "full target") == nil)
@@ -178,7 +186,7 @@ import Testing
         for index in 3..<5 { simulation.faults[index].freeBytes = 1 << 40 }
         simulation.run(for: .seconds(1))
         let refused = message {
-            _ = try simulation.controller?.plan(
+            _ = try simulation.controller?.records.shardPlanner.plan(
                 moveOf: ShardID(1), to: .new, now: simulation.now)
         }
         #expect(Golden.mismatch(refused, "too few nodes") == nil)

@@ -82,10 +82,10 @@ import Testing
         #expect(done.bytes(of: GroupID(1)) == 1_000)
         simulation.crashController()
         simulation.run(for: .seconds(3))
-        #expect(simulation.controller?.bytes(of: GroupID(1)) == 1_000)
+        #expect(simulation.controller?.records.bytes(of: GroupID(1)) == 1_000)
         simulation.operate(2, .configure(name: "release.after", value: "0s"))
         simulation.run(for: .seconds(10))
-        #expect(simulation.controller?.bytes(of: GroupID(1)) == 0)
+        #expect(simulation.controller?.records.bytes(of: GroupID(1)) == 0)
     }
 
     /// A group that nobody has counted yet is not empty.
@@ -112,7 +112,8 @@ import Testing
             let request = SplitRequest(
                 table: "t", shard: ShardID(1), at: Bytes(key.utf8), to: .group(GroupID(2)))
             return try #require(
-                try simulation.controller?.plan(split: request, now: simulation.now))
+                try simulation.controller?.records.shardPlanner.plan(
+                    split: request, now: simulation.now))
         }
         simulation.traffic?.setRate(10)
         simulation.run(for: .seconds(1))

@@ -82,7 +82,7 @@ import Testing
         let simulation = cluster(hasTransactions: false)
         for highest in [FormatVersion.fifth, .sixth] {
             for id in simulation.nodes.map(\.id) {
-                simulation.controller?.nodes.update(id) {
+                simulation.controller?.records.nodes.update(id) {
                     $0.formatVersions?.highest = highest.rawValue
                 }
             }

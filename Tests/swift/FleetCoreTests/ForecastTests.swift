@@ -304,7 +304,7 @@ import Testing
         #expect(try ask(SampleCluster.copy(of: fleet)) { $0.seconds = 1 }.advice == [], "it runs")
         try fleet.ask(.cancel(move))
         fleet.pass(milliseconds: 3_000)
-        #expect(fleet.controller.storedOperation(move)?.record.isFinished == true)
+        #expect(fleet.controller.records.storedOperation(move)?.record.isFinished == true)
         #expect(fleet.controller.shards[shard.id]?.epoch == shard.epoch)
         #expect(try ask(SampleCluster.copy(of: fleet)) { $0.seconds = 1 }.advice == [])
     }

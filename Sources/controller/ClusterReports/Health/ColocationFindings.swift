@@ -10,7 +10,7 @@ extension ClusterViews {
         let sets = controller.tables.colocated
         return sets.awaitingReunion.compactMap { table -> Finding? in
             let members = sets.members(with: table.id)
-            let names = Controller.list(members)
+            let names = Table.list(members)
             let advice =
                 "repair moves them together; if that does not end, see: "
                 + Shell.kvctl("cluster why table", table.name)
@@ -41,7 +41,7 @@ extension ClusterViews {
         guard let table = controller.shards[id].flatMap({ controller.tables[$0.table] }),
             let colocation = table.colocation
         else { return nil }
-        let names = Controller.list(controller.tables.colocated.members(with: table.id))
+        let names = Table.list(controller.tables.colocated.members(with: table.id))
         let release = Shell.kvctl("table release", table.name)
         guard !colocation.isDeclared else {
             return (

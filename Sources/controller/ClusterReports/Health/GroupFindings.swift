@@ -55,7 +55,7 @@ extension ClusterViews {
             let loss = HealthPolicy.quorumLoss(
                 replicas: hosts.count,
                 silences: down.map { now - (controller.nodes[$0]?.lastHeard ?? now) })
-            var text = controller.lackOfService(group)
+            var text = controller.records.lackOfService(group)
             if let loss {
                 text =
                     "group \(id) lost quorum \(loss.count / 1_000_000_000) s ago: no heartbeats from "
@@ -136,7 +136,7 @@ extension ClusterViews {
         let hosts = group.record.placements.map(\.node)
         let wiped = hosts.filter { controller.nodes[$0]?.wasWiped == true }
         let away = hosts.filter { controller.nodes[$0]?.isLive != true && !wiped.contains($0) }
-        let lacking = controller.lackingNodes(of: group)
+        let lacking = controller.records.lackingNodes(of: group)
         let targets = (away + wiped).map { controller.nodes[$0]?.startTarget ?? nodeName($0) }
             .joined(separator: ", ")
         let start = targets.isEmpty ? "" : "start \(targets); "
@@ -177,7 +177,7 @@ extension ClusterViews {
             switch state {
             case "active": continue
             case "restoring" where report != nil, "lagging":
-                if !controller.isLagging(placement.replica) {
+                if !controller.records.isLagging(placement.replica) {
                     behind.append(nodeName(placement.node))
                 }
             default: inactive.append(nodeName(placement.node))
@@ -193,7 +193,7 @@ extension ClusterViews {
         }
         guard !parts.isEmpty else { return nil }
         parts += group.reports.compactMap { $0?.failure }.filter { !$0.isEmpty }
-        let canReplace = controller.canReplace(in: id)
+        let canReplace = controller.records.canReplace(in: id)
         let remedy =
             group.lacking > 0
             ? "start another node" + (canReplace ? ", or: kvctl replica add \(id)" : "")
@@ -219,7 +219,7 @@ extension ClusterViews {
         if group.reports.contains(where: { $0?.shortage != nil }) {
             return "it lacks the disk space to catch up (RK015)"
         }
-        let losing = group.record.placements.first { controller.isLosingGround($0.replica) }
+        let losing = group.record.placements.first { controller.records.isLosingGround($0.replica) }
         guard let losing else { return "it is catching up: kvctl cluster wait" }
         return "it is losing ground: check the disk and network of \(nodeName(losing.node)); "
             + "it counts as lagging (RK012) if that continues for lag.after"
@@ -230,7 +230,7 @@ extension ClusterViews {
     private func repairAdvice(for lost: [ReplicaID], of id: GroupID, busy: Set<GroupID>) -> String?
     {
         guard busy.contains(id) else { return nil }
-        return controller.operation(replacing: lost, of: id).map { record in
+        return controller.records.operation(replacing: lost, of: id).map { record in
             record.step == .proposed
                 ? "operation \(record.id) is proposed to repair it: kvctl ops apply \(record.id)"
                 : "operation \(record.id) is repairing it: kvctl ops show \(record.id)"

@@ -37,11 +37,13 @@ extension GroupStatus {
     }
 
     public func health(in controller: Controller) -> GroupHealth {
-        guard controller.serves(self), controller.canBeRead(self) else { return .unavailable }
+        guard controller.records.serves(self), controller.records.canBeRead(self) else {
+            return .unavailable
+        }
         guard lacking == 0 else { return .underReplicated }
         for (index, placement) in record.placements.enumerated() {
             guard controller.nodes[placement.node]?.isLive == true,
-                reports[index]?.state == .active, controller.isUpToDate(placement.replica)
+                reports[index]?.state == .active, controller.records.isUpToDate(placement.replica)
             else { return .underReplicated }
         }
         return .healthy

@@ -51,7 +51,7 @@ public struct HealthMonitor {
         findings += views.colocationFindings()
         findings += views.overloadFindings()
         findings += views.hotspotFindings()
-        findings += controller.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)
+        findings += controller.records.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)
         if let split = layout.splitKeyspace { findings.append(split) }
         return findings + views.hostFindings(inputs, given: findings)
     }

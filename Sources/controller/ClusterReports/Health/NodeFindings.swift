@@ -58,7 +58,7 @@ extension ClusterViews {
 
     /// It holds no data and can receive none, so the cluster loses nothing when it stops.
     func isDecommissioned(_ node: NodeStatus) -> Bool {
-        node.weight == 0 && node.replicas == 0 && !controller.hasHintReplica(node.record.id)
+        node.weight == 0 && node.replicas == 0 && !controller.records.hasHintReplica(node.record.id)
     }
 
     private func degradationFindings() -> [Finding] {
@@ -185,7 +185,7 @@ extension ClusterViews {
     private func removal(of node: NodeStatus) -> String {
         let name = node.record.name
         let drain =
-            controller.hasHintReplica(node.record.id)
+            controller.records.hasHintReplica(node.record.id)
             ? "\(Shell.kvctl("node drain", name)), then " : ""
         return drain + Shell.kvctl("node remove", name)
     }

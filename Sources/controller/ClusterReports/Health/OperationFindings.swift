@@ -49,7 +49,8 @@ extension ClusterViews {
             let record = former.record
             guard
                 let severity = HealthPolicy.sourceCopy(
-                    dueAt: controller.releaseTime(of: record), isDisputed: former.isDisputed,
+                    dueAt: controller.records.releaseTime(of: record),
+                    isDisputed: former.isDisputed,
                     now: wallClock)
             else { continue }
             findings.append(

@@ -7,7 +7,7 @@ import ShardCore
 
 extension ClusterViews {
     func partitionFindings(peers: [ConnectionID: Subject]) -> [Finding] {
-        let links = controller.brokenLinks(now: now).compactMap {
+        let links = controller.records.brokenLinks(now: now).compactMap {
             link -> PartitionCheck.BrokenLink? in
             guard let peer = peers[link.from],
                 let target = controller.nodes[link.to.id]
@@ -31,7 +31,7 @@ extension ClusterViews {
 
     /// Whether other replicas show that a node without heartbeats is running: their leader hears it, or they still follow it.
     func isHeardByPeers(_ node: NodeStatus) -> Bool {
-        controller.isHeardByLeaders(node.record.id)
+        controller.records.isHeardByLeaders(node.record.id)
             || node.health == .down
                 && node.groups.contains { id in
                     controller.groups[id].map { majority(of: $0, follows: node.record.id) } ?? false

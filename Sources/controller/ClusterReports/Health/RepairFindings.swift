@@ -41,7 +41,7 @@ extension ClusterViews {
                     advice: "if it will not return: " + Shell.kvctl("replace", nodeName(delay.node))
                 ))
         }
-        if controller.mode(of: .repair) == .off {
+        if controller.records.mode(of: .repair) == .off {
             findings.append(
                 Finding(
                     .repairOff, .notice,

@@ -16,7 +16,7 @@ struct SpareCapacityScan {
 
     /// Scans one batch. Returns the number of such replicas when a pass is complete.
     mutating func advance(_ controller: Controller, now: Instant) -> Int? {
-        let found = controller.unplaceableReplicas(
+        let found = controller.records.replicaPlanner.unplaceableReplicas(
             after: nextBatch, count: Self.batchSize, now: now)
         if replicasSoFar == 0, found.replicas > 0 { affectedBatch = nextBatch }
         replicasSoFar += found.replicas
@@ -30,7 +30,8 @@ struct SpareCapacityScan {
         let batch = affectedBatch
         let groups = min(controller.groups.elements.count, Self.batchSize)
         return cache.value(items: groups * controller.nodes.elements.count, now: now) {
-            controller.firstUnplaceableReplica(after: batch, count: Self.batchSize, now: now)
+            controller.records.replicaPlanner.firstUnplaceableReplica(
+                after: batch, count: Self.batchSize, now: now)
         }
     }
 }

@@ -36,7 +36,7 @@ extension ClusterViews {
 
     /// Returns the operation and those that it is part of, with the top-level one last.
     func lineage(of id: OperationID) -> [OperationID] {
-        let parent = controller.storedOperation(id)?.record.parent ?? .none
+        let parent = controller.records.storedOperation(id)?.record.parent ?? .none
         return parent == .none ? [id] : [id] + lineage(of: parent)
     }
 
@@ -70,7 +70,7 @@ extension ClusterViews {
     }
 
     func stuckFinding(_ id: OperationID, idle: Nanoseconds) -> Finding? {
-        guard let status = controller.storedOperation(id) else { return nil }
+        guard let status = controller.records.storedOperation(id) else { return nil }
         let record = status.record
         return Finding(
             .operationStuck, .risk, about: [.operation(id)], related: subjects(of: record),

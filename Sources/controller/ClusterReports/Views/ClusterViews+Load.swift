@@ -85,7 +85,7 @@ extension ClusterViews {
     /// The controller keeps a group's last report until the next one, which an unavailable group
     /// does not send.
     func hasCurrentLoad(_ group: GroupID) -> Bool {
-        controller.groups[group].map { controller.serves($0) } ?? false
+        controller.groups[group].map { controller.records.serves($0) } ?? false
     }
 
     private var busyShards: [ShardLoad] {

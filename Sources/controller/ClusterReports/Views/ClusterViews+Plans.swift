@@ -12,7 +12,7 @@ extension ClusterViews {
     public func plan(_ request: OperationRequest) throws(DatabaseError) -> PlanDocument {
         switch request {
         case .replace(let node, let group?, let with, let isNamed):
-            let plan = try controller.planReplacement(
+            let plan = try controller.records.replicaPlanner.planReplacement(
                 of: node, in: group, with: with, isNamed: isNamed, now: now)
             let call = API.Replace(
                 node: node, group: group.rawValue, with: nodeName(plan.node),
@@ -22,13 +22,14 @@ extension ClusterViews {
                 "replaces the replica of group \(group) on \(node) by one on "
                     + nodeName(plan.node))
         case .replace(let node, nil, let with, _):
-            let plans = try controller.planReplacements(of: node, with: with, now: now)
+            let plans = try controller.records.planReplacements(of: node, with: with, now: now)
             let call = API.Replace(node: node, with: with)
             return document(
                 call, plans,
                 "replaces \(node) in \(count(plans.count, "group"))")
         case .addReplica(let group, let node, let isNamed):
-            let plan = try controller.planAddition(to: group, on: node, isNamed: isNamed, now: now)
+            let plan = try controller.records.replicaPlanner.planAddition(
+                to: group, on: node, isNamed: isNamed, now: now)
             let call = API.AddReplica(
                 group: group.rawValue, node: nodeName(plan.node),
                 chosen: node != nil && isNamed ? nil : true)
@@ -39,11 +40,12 @@ extension ClusterViews {
                     + "\(known?.record.placements.count ?? 0) of \(known?.wanted ?? 0)")
         case .revive(let group, let node)
         where controller.groups[group]?.record.isRaftGroup == false:
-            return document(try controller.planOwnerLoss(of: group, from: node, now: now))
+            return document(try controller.records.planOwnerLoss(of: group, from: node, now: now))
         case .revive(let group, let node):
-            return document(try controller.planQuorumRecovery(of: group, from: node, now: now))
+            return document(
+                try controller.records.planQuorumRecovery(of: group, from: node, now: now))
         case .drain(let node):
-            let plans = try controller.planDrain(of: node, now: now)
+            let plans = try controller.records.planDrain(of: node, now: now)
             let call = API.Drain(node: node)
             return document(
                 call, plans,
@@ -51,18 +53,21 @@ extension ClusterViews {
             )
         case .transfer(let group, let node):
             return try planTransfer(of: group, to: node)
-        case .rebalance: return document(try controller.planRebalance(now: now))
+        case .rebalance:
+            return document(try controller.records.rebalancePlanner.planRebalance(now: now))
         case .split(let split):
-            return document(try controller.plan(split: split, now: now), to: split.to)
+            return document(
+                try controller.records.shardPlanner.plan(split: split, now: now), to: split.to)
         case .move(let shard, let target, let forcesCopy):
-            let plan = try controller.plan(
+            let plan = try controller.records.shardPlanner.plan(
                 moveOf: shard, to: target, forcesCopy: forcesCopy, now: now)
             return document(plan, to: target)
         case .merge(let shard, let forcesCopy):
-            let plan = try controller.plan(mergeOf: shard, forcesCopy: forcesCopy, now: now)
+            let plan = try controller.records.shardPlanner.plan(
+                mergeOf: shard, forcesCopy: forcesCopy, now: now)
             return document(plan, to: nil)
         case .swapTables(let name, let other):
-            return document(try SwapPlan(name, with: other, in: controller))
+            return document(try SwapPlan(name, with: other, in: controller.records))
         default: preconditionFailure("internal error: cannot plan \(request)")
         }
     }
@@ -152,7 +157,8 @@ extension ClusterViews {
                     }
                 }
                 let next = group.record.placements.map(\.node).filter { $0 != plan.old.node }
-                if let heir = controller.likelyLeader(on: next + [plan.node], after: heirs) {
+                if let heir = controller.records.likelyLeader(on: next + [plan.node], after: heirs)
+                {
                     heirs.append(heir)
                     concern(heir)
                     nodes.update(heir) { $0.after.operations.value? += load }
@@ -170,7 +176,7 @@ extension ClusterViews {
             pause: isLeader
                 ? "about 10 ms, while the leader hands over to another of the group's nodes"
                 : "none",
-            bytes: bytes, seconds: controller.secondsToCopy(replicas: plans),
+            bytes: bytes, seconds: controller.records.secondsToCopy(replicas: plans),
             replacements: replacements(plans),
             groups: [], nodes: Array(nodes.elements), skipped: [])
     }
@@ -190,7 +196,7 @@ extension ClusterViews {
     private func planTransfer(
         of id: GroupID, to node: String
     ) throws(DatabaseError) -> PlanDocument {
-        let (leader, next) = try controller.planTransfer(of: id, to: node)
+        let (leader, next) = try controller.records.planTransfer(of: id, to: node)
         let call = API.TransferLeader(group: id.rawValue, node: node)
         var basis = PlanBasis(cluster: hex(controller.cluster))
         if let group = controller.groups[id] {
@@ -295,7 +301,7 @@ extension ClusterViews {
 
     /// Bytes of the groups with a replica there, and requests to those that it leads.
     private func figures(of node: NodeID) -> ForecastView.Figures {
-        let load = controller.load(ofNode: node)
+        let load = controller.records.load(ofNode: node)
         return ForecastView.Figures(
             operations: Nullable(load.operations), bytes: Nullable(load.bytes))
     }

@@ -77,9 +77,9 @@ extension ClusterViews {
             var part: UInt64? = 0
             switch step {
             case .replica(let replacement, _):
-                part = controller.secondsToCopy(replicas: [replacement])
+                part = controller.records.secondsToCopy(replicas: [replacement])
             case .shard(let move, _):
-                part = move.bytes.flatMap { controller.secondsToCopy(shardBytes: $0) }
+                part = move.bytes.flatMap { controller.records.secondsToCopy(shardBytes: $0) }
             case .leader: break
             }
             guard let part else { return nil }

@@ -27,7 +27,7 @@ extension ClusterViews {
             pause: plan.moves
                 ? "under 50 ms at the hand-over, for requests to the keys that move" : "none",
             bytes: plan.bytes, records: plan.records,
-            seconds: plan.bytes.flatMap { controller.secondsToCopy(shardBytes: $0) },
+            seconds: plan.bytes.flatMap { controller.records.secondsToCopy(shardBytes: $0) },
             groups: forecasts(plan.groupsBefore, plan.groupsAfter, plan),
             nodes: forecasts(plan.nodesBefore, plan.nodesAfter, plan),
             skipped: plan.skipped.map {

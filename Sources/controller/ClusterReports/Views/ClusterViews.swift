@@ -69,7 +69,7 @@ public struct ClusterViews {
                 leader: Nullable(group.hasLeader ? nodeName(group.leader.node) : nil),
                 leaderless: group.record.isRaftGroup ? nil : true,
                 served: group.record.isRaftGroup
-                    ? nil : controller.serves(group) && controller.canBeRead(group),
+                    ? nil : controller.records.serves(group) && controller.records.canBeRead(group),
                 reads: load?.reads, writes: load?.writes, replicasWanted: group.wanted,
                 replicas: replicas + incoming(group, head: head, arriving)
                     + hintReplicas(of: group, arriving),
@@ -217,7 +217,9 @@ public struct ClusterViews {
         guard let node = controller.nodes[placement.node], node.isLive, node.hasReported else {
             return "unreachable"
         }
-        if report?.state == .active, !controller.isUpToDate(placement.replica) { return "lagging" }
+        if report?.state == .active, !controller.records.isUpToDate(placement.replica) {
+            return "lagging"
+        }
         return report.map { "\($0.state)" } ?? "restoring"
     }
 }

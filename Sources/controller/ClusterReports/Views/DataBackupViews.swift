@@ -132,7 +132,7 @@ extension ClusterViews {
         let tables = Set(holes.map(\.table)).compactMap { controller.tables[$0]?.name }.sorted()
         guard !tables.isEmpty else { return nil }
         let clock = wallClockNanoseconds
-        let seconds = controller.secondsToClose(holes, clock: clock)
+        let seconds = controller.records.secondsToClose(holes, clock: clock)
         // The next look has to find it closed.
         let end = Nanoseconds.seconds(seconds) + DataBackupState.holesInterval
         return DataBackupStatusView.GapLine(

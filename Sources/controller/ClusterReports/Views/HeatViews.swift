@@ -82,7 +82,7 @@ extension ClusterViews {
                 at: entry.at, column: Int((entry.at - from) / step),
                 row: Nullable(row(of: entry, in: map)), kind: entry.kind, text: entry.text,
                 operation: entry.operation, show: show,
-                undo: Nullable(operation.flatMap { controller.rollback(of: $0) }))
+                undo: Nullable(operation.flatMap { controller.records.rollback(of: $0) }))
         }
         return (marks, told.count - marks.count)
     }
@@ -90,7 +90,8 @@ extension ClusterViews {
     /// Returns the command that shows more about the entry, or nil if it concerns no keys.
     private func wayToMore(of entry: EventEntry) -> String? {
         guard entry.operation == .none else {
-            let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil
+            let isAboutKeys =
+                controller.records.storedOperation(entry.operation)?.record.work != nil
             return isAboutKeys || entry.shard != nil
                 ? "kvctl cluster events op \(entry.operation)" : nil
         }
@@ -105,7 +106,7 @@ extension ClusterViews {
     private func row(of entry: TimelineEntryView, in map: HeatMap) -> Int? {
         guard entry.kind != "leaders" else { return nil }
         let work = entry.operation.flatMap {
-            controller.storedOperation(OperationID($0))?.record.work
+            controller.records.storedOperation(OperationID($0))?.record.work
         }
         let shard = controller.shards[
             work.map { $0.moving == .none ? $0.shard : $0.moving } ?? ShardID(entry.shard ?? 0)]

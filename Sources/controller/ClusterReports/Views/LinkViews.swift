@@ -15,7 +15,7 @@ extension ClusterViews {
         var shown = all
         let ends: [(from: NodeID, to: NodeID)]
         if let name {
-            let id = try controller.find(node: name).record.id
+            let id = try controller.records.find(node: name).record.id
             ends = all.flatMap { [(id, $0), ($0, id)] }
         } else {
             shown = matrixNodes(among: all)

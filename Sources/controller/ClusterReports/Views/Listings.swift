@@ -48,7 +48,7 @@ extension ClusterViews {
     public func groups(on node: String?, of table: Table?) throws(DatabaseError) -> [GroupView] {
         var rows = groups()
         if let node {
-            _ = try controller.find(node: node)
+            _ = try controller.records.find(node: node)
             rows.removeAll { !$0.replicas.contains { $0.node == node } }
         }
         if let table {

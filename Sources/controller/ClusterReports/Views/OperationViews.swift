@@ -43,7 +43,7 @@ extension ClusterViews {
     public func operations() -> [OperationView] { controller.storedOperations.map { view($0) } }
 
     public func operation(_ id: OperationID) -> OperationView? {
-        controller.storedOperation(id).map { view($0, listsFindings: true) }
+        controller.records.storedOperation(id).map { view($0, listsFindings: true) }
     }
 
     private func view(_ status: OperationStatus, listsFindings: Bool = false) -> OperationView {
@@ -64,11 +64,11 @@ extension ClusterViews {
                     ? nil
                     : FormerCopyView(
                         group: former.record.group.rawValue,
-                        until: controller.releaseTime(of: former.record), note: former.note)
+                        until: controller.records.releaseTime(of: former.record), note: former.note)
             })
         view.findings = DataFindingsView(of: record, withLists: listsFindings)
-        view.undo = controller.rollback(of: record.id)
-        view.show(controller.timeEstimate(of: status, now: now))
+        view.undo = controller.records.rollback(of: record.id)
+        view.show(controller.records.timeEstimate(of: status, now: now))
         if record.step == .done { view.percent = 100 }
         switch record.kind {
         case .replaceReplica, .addReplica:
@@ -114,7 +114,7 @@ extension ClusterViews {
         switch status.record.step {
         case .copying:
             view.bytesDone = status.copied.bytes
-            view.bytesTotal = max(controller.expectedBytes(of: status), status.copied.bytes)
+            view.bytesTotal = max(controller.records.expectedBytes(of: status), status.copied.bytes)
             view.percent = percent(status.copied.bytes, of: view.bytesTotal ?? 0, below: 98)
         case .naming, .writing: view.percent = 99
         default: break
@@ -134,7 +134,7 @@ extension ClusterViews {
 
     private func addProgress(_ status: OperationStatus, to view: inout OperationView) {
         let record = status.record
-        let held = controller.bytes(of: record.group)
+        let held = controller.records.bytes(of: record.group)
         let total = max(held, status.copied.bytes)
         view.bytesTotal = total
         view.bytesDone = record.step == .swapping ? total : status.copied.bytes
@@ -158,7 +158,7 @@ extension ClusterViews {
         func number(_ id: ShardID) -> UInt32? { id == .none ? nil : id.rawValue }
         return WorkView(
             table: table?.name ?? "table \(work.table)", shard: work.shard.rawValue,
-            cut: work.cut.map { controller.cutText($0, of: work.table) },
+            cut: work.cut.map { controller.records.cutText($0, of: work.table) },
             upper: number(work.upper), neighbour: number(work.neighbour),
             moving: number(work.moving), source: work.source.rawValue,
             target: work.target == .none ? nil : work.target.rawValue, turned: work.isReversed,
@@ -183,7 +183,7 @@ extension ClusterViews {
             view.bytesDone = copied.bytes
             view.recordsDone = copied.records
             view.throttled = report?.isThrottled
-            let expected = controller.expectedBytes(of: status)
+            let expected = controller.records.expectedBytes(of: status)
             if isKnown || expected > copied.bytes || report?.isWhole == true {
                 view.bytesTotal = max(expected, copied.bytes)
             }
@@ -202,19 +202,19 @@ extension ClusterViews {
         let parts = controller.storedOperations.filter { $0.record.parent == record.id }
         var done: UInt64 = 0
         for part in parts where part.record.step == .done {
-            done += controller.bytes(of: part.record.group)
+            done += controller.records.bytes(of: part.record.group)
         }
         var total = done
         for group in controller.groups.elements
         where group.record.placements.contains(where: { $0.node == record.old.node }) {
-            total += controller.bytes(of: group.record.id)
+            total += controller.records.bytes(of: group.record.id)
         }
         let open = parts.filter { !$0.record.isFinished }
         for running in open {
             let part = self.view(running)
             done += part.bytesDone ?? 0
             // It may have more than was counted.
-            let held = controller.bytes(of: running.record.group)
+            let held = controller.records.bytes(of: running.record.group)
             total += max(held, part.bytesTotal ?? 0) - held
             if view.note.isEmpty {
                 view.note =
@@ -226,7 +226,7 @@ extension ClusterViews {
         view.bytesDone = done
         view.bytesTotal = total
         view.percent = percent(done, of: total, below: 100)
-        let estimates = open.map { controller.timeEstimate(of: $0, now: now) }
+        let estimates = open.map { controller.records.timeEstimate(of: $0, now: now) }
         view.show(TimeEstimate(parallel: estimates, bytesLeft: total - min(total, done)))
     }
 
@@ -235,7 +235,7 @@ extension ClusterViews {
         view.nodes = record.leaving.map { nodeName($0.id) }
         guard !record.isFinished else { return }
         let drain = openOperations.first { $0.record.parent == record.id }.map { self.view($0) }
-        let percents = controller.emptiedNodeCount(of: record) * 100 + (drain?.percent ?? 0)
+        let percents = controller.records.emptiedNodeCount(of: record) * 100 + (drain?.percent ?? 0)
         view.percent = min(99, percents / max(1, record.leaving.count))
         if let drain, !drain.note.isEmpty, !view.note.isEmpty { view.note += ": " + drain.note }
     }
@@ -286,7 +286,7 @@ extension ClusterViews {
 
     /// Returns the decision's text, with the number of times that a refusal has recurred.
     public func text(of decision: Decision) -> String {
-        let repeats = controller.repeats(of: decision.number)
+        let repeats = controller.records.repeats(of: decision.number)
         return decision.fullText + (repeats == 0 ? "" : " (\(repeats) times more since)")
     }
 }

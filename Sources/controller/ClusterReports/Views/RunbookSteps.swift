@@ -122,7 +122,7 @@ extension ClusterViews {
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
         case .drain(let name):
             guard let node = node(named: name),
-                node.replicas > 0 || controller.hasHintReplica(node.record.id)
+                node.replicas > 0 || controller.records.hasHintReplica(node.record.id)
             else { return .done }
             return emptying(node) ?? .due
         case .forget(let name):
@@ -164,7 +164,7 @@ extension ClusterViews {
     private func standing(
         _ id: OperationID, isDue: (OperationRecord) -> Bool
     ) -> RunbookStep.Standing {
-        guard let record = controller.storedOperation(id)?.record else {
+        guard let record = controller.records.storedOperation(id)?.record else {
             return .needless("operation \(id) is no longer in the history")
         }
         guard record.isFinished else { return isDue(record) ? .due : standing(whileOpen: record) }
@@ -190,7 +190,7 @@ extension ClusterViews {
                 && $0.step != .proposed
         }
         if let replacing { return standing(whileOpen: replacing) }
-        guard !controller.isLagging(placement.replica) else { return .due }
+        guard !controller.records.isLagging(placement.replica) else { return .due }
         return switch state(group.reports[index], placement) {
         case "active": .needless("its replica on \(name) is active")
         case "lagging", "restoring": .needless("its replica on \(name) is catching up")

@@ -197,9 +197,9 @@ extension ClusterViews {
             guard controller.tables.elements.contains(where: { $0.name == name }) else {
                 throw DatabaseError(.tableNotFound, "there is no table named \(name)")
             }
-        case .group(let id): try controller.checkKnown(id, nil, nil)
-        case .shard(let id): try controller.checkKnown(nil, id, nil)
-        case .operation(let id): try controller.checkKnown(nil, nil, id)
+        case .group(let id): try controller.records.checkKnown(id, nil, nil)
+        case .shard(let id): try controller.records.checkKnown(nil, id, nil)
+        case .operation(let id): try controller.records.checkKnown(nil, nil, id)
         }
     }
 
@@ -226,7 +226,7 @@ extension ClusterViews {
 
     /// Decisions name the shard that an operation began with; the others of its work count too.
     private func works(_ decision: Decision, on shard: ShardID) -> Bool {
-        controller.storedOperation(decision.operation)?.record.work?.names(shard) == true
+        controller.records.storedOperation(decision.operation)?.record.work?.names(shard) == true
     }
 
     private func isAbout(table name: String, _ decision: Decision) -> Bool {
@@ -234,7 +234,7 @@ extension ClusterViews {
         // Below format version 3 the table is not recorded.
         let table =
             controller.shards[decision.shard]?.table
-            ?? controller.storedOperation(decision.operation)?.record.work?.table
+            ?? controller.records.storedOperation(decision.operation)?.record.work?.table
         return table.flatMap { controller.tables[$0]?.name } == name
     }
 
@@ -271,7 +271,7 @@ extension ClusterViews {
 
     /// Returns the top-level operation that `id` is part of, as far as it is still known.
     private func root(of id: OperationID) -> OperationID {
-        let parent = controller.storedOperation(id)?.record.parent ?? .none
+        let parent = controller.records.storedOperation(id)?.record.parent ?? .none
         return parent == .none ? id : root(of: parent)
     }
 

@@ -80,7 +80,8 @@ struct ReunionRule: Rule {
         else { return nil }
         let reason = Self.reason(for: table)
         do throws(DatabaseError) {
-            let plan = try cluster.plan(moveOf: shard, to: .found(target), now: cluster.now)
+            let plan = try cluster.shardPlanner.plan(
+                moveOf: shard, to: .found(target), now: cluster.now)
             return Proposal(action: .shards(plan), origin: .repair, reason: reason)
         } catch {
             // A group without a leader is back in a moment, whereas a refusal pauses the rule for a minute.

@@ -87,7 +87,7 @@ extension Tables {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     public func cutText(_ key: Bytes, of table: TableID) -> String {
         tables.cutText(key, of: table)
     }

@@ -11,3 +11,14 @@ func quantity(_ bytes: UInt64) -> String {
 
 /// `1 replica`, `2 replicas`.
 func plural(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
+
+/// Formats a number with commas between thousands, as in `5,210`.
+func groupedDigits(_ number: UInt64) -> String {
+    let digits = Array("\(number)")
+    var text = ""
+    for (index, digit) in digits.enumerated() {
+        if index > 0, (digits.count - index) % 3 == 0 { text.append(",") }
+        text.append(digit)
+    }
+    return text
+}

@@ -77,25 +77,3 @@ struct StallHistory: Sendable {
         judged.count(where: \.isIsolated) >= Self.isolatedMin + 2 * peerCount
     }
 }
-
-extension Controller {
-    /// Records the disk's latest stall once it is due. Returns the symptom if that stall is one too many.
-    mutating func judgeStall(ofDisk index: Int, on node: NodeStatus, now: Instant) -> String? {
-        guard settings.detectsGrayFailures, index < node.delays.stalls.count,
-            let stall = node.delays.stalls[index].due
-        else { return nil }
-        let id = node.record.id
-        let peers = peers(of: node).compactMap { nodes[$0]?.delays }
-        let isIsolated =
-            peers.contains { $0.wasUnaffected(by: stall) }
-            && nodes.isOutlier(id, delay: stall.length, now: now)
-        var history = node.delays.stalls[index]
-        history.record(isIsolated: isIsolated, now: now)
-        nodes.update(id) { $0.delays.stalls[index] = history }
-        let counts = peers.map { UInt64($0.stalls.map { $0.count(now: now) }.max() ?? 0) }
-        let usual = Int(counts.upperMedian ?? 0)
-        guard isIsolated, history.standsOut(peerCount: usual) else { return nil }
-        return "its disk \(node.disks[index].path) stalled \(history.count(now: now)) times in "
-            + "\(RuntimeSetting.written(StallHistory.window)) (peer median: \(usual))"
-    }
-}

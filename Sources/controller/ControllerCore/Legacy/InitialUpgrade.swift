@@ -10,10 +10,10 @@ extension FormatUpgrade {
     public var isInitial: Bool { watch != nil && since == nil }
 }
 
-extension Controller {
+extension ClusterRecords {
     /// Whether `upgrade.hold` must wait. A hold ends the initial upgrade, and a cluster whose security
     /// state is not stored by then would be mistaken for one that was created without authentication.
-    var initialUpgradeDefersHold: Bool {
-        formatUpgrade.isInitial && formatVersion <= .authentication && security.state.number == 0
+    func initialUpgradeDefersHold(_ security: SecurityState) -> Bool {
+        formatUpgrade.isInitial && formatVersion <= .authentication && security.number == 0
     }
 }

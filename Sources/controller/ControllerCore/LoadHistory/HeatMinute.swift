@@ -124,32 +124,3 @@ struct HeatMinute: Sendable {
             parts: parts, tables: Array(tables.elements))
     }
 }
-
-extension Controller {
-    /// Counts a node's recent load, including that of shards which it no longer leads.
-    mutating func observe(_ heat: [ShardHeat], of node: NodeID) {
-        for told in heat {
-            guard let shard = shards[told.shard] else { continue }
-            self.heat.add(told.heat, to: shard, of: .node(node))
-        }
-    }
-
-    /// Counts the recent load that a router reports for its clients.
-    mutating func observe(_ clients: [ClientHeat]) {
-        guard isActive else { return }
-        for client in clients {
-            for told in client.shards {
-                heat.add(told.heat, to: shards[told.shard], of: .client(client.name))
-            }
-        }
-    }
-
-    mutating func sendHeat(at clock: UInt64, now: Instant, into effects: inout ControllerEffects) {
-        guard isActive else { return }
-        let tables = tables
-        let count = heat.advance(to: clock, now: now) { id in
-            tables[id].map { HeatTable(id: id, name: $0.name, partitioning: $0.partitioning) }
-        }
-        if let count { effects.append(.heat(count)) }
-    }
-}

@@ -144,7 +144,7 @@ extension Placement {
     func sharesDisk(with other: Placement) -> Bool { node == other.node && disk == other.disk }
 }
 
-extension Controller: ClusterState {
+extension ClusterRecords: ClusterState {
     public func find(node name: String) throws(DatabaseError) -> NodeStatus { try nodes.find(name) }
 
     /// Returns whether the group can change its replicas. A Raft group needs a serving leader for that, and a

@@ -7,7 +7,7 @@ import ShardCore
 /// A machine lives for one stored step, and none of its state is durable: a new controller creates a new
 /// machine from the record. So every command must be safe to repeat.
 ///
-/// The requirements name `Controller` only so that the runner can call any machine. Each machine declares
+/// The requirements name `ClusterRecords` only so that the runner can call any machine. Each machine declares
 /// the parameter as `some` read-only protocol of its own, such as `ShardMoveCluster`, which tests fake.
 ///
 /// A new step within a stored step concerns only its machine. A new stored step is also a case of
@@ -16,7 +16,7 @@ import ShardCore
 protocol OperationMachine: Sendable {
     /// Returns what to do now. The runner calls this on every tick and after every stored change, but not
     /// while the record is being stored or is only proposed.
-    mutating func advance(_ operation: OperationSnapshot, in cluster: Controller, now: Instant)
+    mutating func advance(_ operation: OperationSnapshot, in cluster: ClusterRecords, now: Instant)
         -> [OperationAction]
 
     /// Receives the success of a command that was returned as `send`. The next `advance` acts on it.
@@ -24,27 +24,29 @@ protocol OperationMachine: Sendable {
 
     /// Handles the refusal of the step's command. If it returns no action, the command is repeated.
     mutating func commandRefused(
-        _ error: DatabaseError, _ record: OperationRecord, in cluster: Controller, now: Instant
+        _ error: DatabaseError, _ record: OperationRecord, in cluster: ClusterRecords, now: Instant
     ) -> [OperationAction]
 
     /// Returns why the operation cannot be cancelled any more, or nil if it can.
-    func obstacleToCancel(_ operation: OperationSnapshot, in cluster: Controller) -> DatabaseError?
+    func obstacleToCancel(_ operation: OperationSnapshot, in cluster: ClusterRecords)
+        -> DatabaseError?
 
     /// Starts the cancellation. The snapshot's record is marked as cancelled and not stored yet.
-    mutating func cancel(_ operation: OperationSnapshot, in cluster: Controller, now: Instant)
+    mutating func cancel(_ operation: OperationSnapshot, in cluster: ClusterRecords, now: Instant)
         -> [OperationAction]
 
     /// Handles the outcome of an `OperationAction.request`. The record may be on its way to the store.
     mutating func commandEnded(
         _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
-        _ operation: OperationSnapshot, in cluster: Controller, now: Instant
+        _ operation: OperationSnapshot, in cluster: ClusterRecords, now: Instant
     ) -> [OperationAction]
 
     /// Returns the machine for the next stored step if that inherits state from this one, and otherwise nil.
     func successor(at stored: OperationRecord.Step) -> (any OperationMachine)?
 }
 
-// The defaults are generic, because the compiler would prefer one that names `Controller` to a machine's own method.
+// The defaults must be generic, because the compiler would prefer one that names the concrete type to a
+// machine's own method. `ArchitectureTests` checks this.
 extension OperationMachine {
     func commandSucceeded(_ outcome: CommandOutcome) {}
 

@@ -114,7 +114,7 @@ struct OperationUndo<Cluster: ClusterState> {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     public func rollback(of id: OperationID) -> String? {
         storedOperation(id).flatMap { OperationUndo(record: $0.record, cluster: self).command }
     }

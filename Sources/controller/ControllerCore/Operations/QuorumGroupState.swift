@@ -32,6 +32,6 @@ extension QuorumGroupState {
     }
 }
 
-extension Controller: QuorumGroupState {
+extension ClusterRecords: QuorumGroupState {
     public func canBeRead(_ group: GroupStatus) -> Bool { hasReadQuorum(group) }
 }

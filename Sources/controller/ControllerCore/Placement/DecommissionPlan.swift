@@ -13,68 +13,68 @@ public struct DecommissionPlan: Sendable {
     private var placer: ReplicaPlacer
 
     /// Throws `.refused` if a node is unknown, a group has no quorum, or a replica has no target.
-    public init(_ names: [String], in controller: Controller, now: Instant) throws(DatabaseError) {
+    public init(_ names: [String], in cluster: ClusterRecords, now: Instant) throws(DatabaseError) {
         guard !names.isEmpty else {
             throw DatabaseError(.invalidRequest, "specify at least one node to decommission")
         }
         var leaving: [NodeStatus] = []
         for name in names where !leaving.contains(where: { $0.record.name == name }) {
-            leaving.append(try controller.find(node: name))
+            leaving.append(try cluster.find(node: name))
         }
         nodes = (leaving.filter { !$0.isLive } + leaving.filter(\.isLive)).map(\.record.id)
-        placer = controller.places(now: now)
+        placer = cluster.places(now: now)
         for node in nodes { placer.exclude(node, because: "is being decommissioned") }
-        for group in controller.groups.elements { try relocate(group, in: controller) }
+        for group in cluster.groups.elements { try relocate(group, in: cluster) }
         warning =
-            FailureDomains(controller.nodes).risks(after: moves, in: controller.groups).warning
+            FailureDomains(cluster.nodes).risks(after: moves, in: cluster.groups).warning
     }
 
-    private mutating func relocate(_ group: GroupStatus, in controller: Controller)
+    private mutating func relocate(_ group: GroupStatus, in cluster: ClusterRecords)
         throws(DatabaseError)
     {
         let id = group.record.id
         var members = group.record.placements
         // A running copy has a target already, and `placer` has reserved its space.
-        if let copy = controller.operations.working(on: id)?.record, copy.kind.bringsReplica,
+        if let copy = cluster.operations.working(on: id)?.record, copy.kind.bringsReplica,
             !copy.isCancelled, !members.contains(where: { $0.node == copy.new.node })
         {
             members = members.filter { $0.node != copy.old.node } + [copy.new]
             if nodes.contains(copy.old.node) {
-                addMove(of: id, from: copy.old, to: copy.new, controller)
+                addMove(of: id, from: copy.old, to: copy.new, cluster)
             }
         }
         for index in members.indices where nodes.contains(members[index].node) {
-            try controller.checkMajority(of: group)
-            let (old, bytes) = (members[index], controller.bytesToCopy(of: id))
+            try cluster.checkMajority(of: group)
+            let (old, bytes) = (members[index], cluster.bytesToCopy(of: id))
             let others = members.map(\.node).filter { !nodes.contains($0) }
             let choice = placer.best(
                 for: .init(
                     group: id, bytes: bytes, preference: .share, beside: others, from: old.node))
             guard let target = choice.place else {
                 let reasons = choice.skipped.prefix(10).map {
-                    "\(controller.name($0.node)): \($0.reason)"
+                    "\(cluster.name($0.node)): \($0.reason)"
                 }
                 throw DatabaseError(
                     .refused,
-                    "cannot decommission \(controller.name(old.node)): group \(id) needs "
+                    "cannot decommission \(cluster.name(old.node)): group \(id) needs "
                         + "\(plural(members.count, "node")), and no remaining node can take this replica"
                         + (reasons.isEmpty ? "" : " (\(reasons.joined(separator: "; ")))")
                         + "; add a node first")
             }
             placer.take(target, bytes: bytes)
             members[index] = target
-            addMove(of: id, from: old, to: target, controller)
+            addMove(of: id, from: old, to: target, cluster)
         }
     }
 
     private mutating func addMove(
-        of group: GroupID, from old: Placement, to target: Placement, _ controller: Controller
+        of group: GroupID, from old: Placement, to target: Placement, _ cluster: ClusterRecords
     ) {
         moves.append(
             Replacement(
                 group: group, old: old, node: target.node, disk: target.disk,
-                isSpare: controller.nodes[target.node]?.record.isSpare == true,
-                bytes: controller.bytesToCopy(of: group), freeBytes: placer.freeBytes(at: target),
+                isSpare: cluster.nodes[target.node]?.record.isSpare == true,
+                bytes: cluster.bytesToCopy(of: group), freeBytes: placer.freeBytes(at: target),
                 skipped: []))
     }
 }

@@ -39,7 +39,7 @@ public struct GroupCapacity: Sendable {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     /// Nil while the sizes of its disks are not known.
     func capacity(of id: GroupID) -> GroupCapacity? {
         let disks = (groups[id]?.record.placements ?? []).compactMap { placement in

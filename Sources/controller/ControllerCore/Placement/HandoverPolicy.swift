@@ -5,12 +5,12 @@ import ShardCore
 
 /// Decides whether a move out of one group can be a handover, which copies no data.
 struct HandoverPolicy {
-    private let cluster: Controller
+    private let cluster: ClusterRecords
     private let source: GroupID
     /// Why no move out of the source can be a handover, whatever its target.
     private let generalObjection: String?
 
-    init(_ cluster: Controller, from source: GroupID, forcesCopy: Bool = false) {
+    init(_ cluster: ClusterRecords, from source: GroupID, forcesCopy: Bool = false) {
         (self.cluster, self.source) = (cluster, source)
         if forcesCopy {
             generalObjection = "a copy was requested"

@@ -84,7 +84,7 @@ public struct KeyspacePolicy {
             !colocated.awaitsReunion(plan.table.id)
         else { return nil }
         return
-            "transactions on \(Controller.list(colocated.members(with: plan.table.id))) will fail for keys in different groups"
+            "transactions on \(Table.list(colocated.members(with: plan.table.id))) will fail for keys in different groups"
             + (colocation.isDeclared
                 ? ", and the controller will then move the shards back unless you first run: "
                     + Shell.kvctl("table release", plan.table.name)
@@ -142,7 +142,7 @@ extension ClusterView {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     public var keyspace: KeyspacePolicy {
         KeyspacePolicy(
             tables: tables, isSplitAllowed: runtime[.splitKeys] != 0,
@@ -162,7 +162,7 @@ extension Controller {
             guard case .keyspace(let shard) = overload.obstacle else { continue }
             add(
                 shards[shard]?.table,
-                "\(Self.counted(loads.operations(of: shard))) requests/s in shard \(shard), so that \(describe(overload.node))"
+                "\(groupedDigits(loads.operations(of: shard))) requests/s in shard \(shard), so that \(describe(overload.node))"
             )
         }
         for hot in hotGroups {
@@ -176,7 +176,7 @@ extension Controller {
                 guard rate > runtime[.splitRate] else { continue }
                 add(
                     table,
-                    "\(Self.counted(rate)) requests/s in group \(hot.group), above split.rate (\(Self.counted(runtime[.splitRate])))"
+                    "\(groupedDigits(rate)) requests/s in group \(hot.group), above split.rate (\(groupedDigits(runtime[.splitRate])))"
                 )
             }
         }

@@ -35,7 +35,7 @@ public struct ShardPattern: Hashable, Sendable {
     public var hasCompany: Bool
 }
 
-extension Controller {
+extension ClusterRecords {
     private static let patternsMax = 8
 
     /// The busiest shards that no split would relieve, from a tenth of a group's rated load up.

@@ -2,6 +2,7 @@
 
 import KVBase
 import SecurityCore
+import SettingsCore
 import ShardCore
 
 public enum QuotaChange: Hashable, Sendable {
@@ -79,5 +80,53 @@ public struct Quotas: Sendable {
             throw DatabaseError(
                 .invalidRequest, "'\(name.prefix(64))' is not a valid \(subject.kind.name) name")
         }
+    }
+}
+
+extension Quotas {
+    mutating func apply(
+        _ change: QuotaChange, _ request: RequestID, _ cluster: ClusterRecords,
+        _ outbox: inout Outbox
+    ) throws(DatabaseError) {
+        try cluster.requireFormatVersion(.quotas, for: "quotas")
+        let key = StoreKey.quota(change.subject)
+        var transaction = MetadataTransaction()
+        let text: String
+        if let quota = try accept(change) {
+            transaction.put(key) { quota.encode(into: &$0) }
+            let limits = QuotaResource.allCases.filter { quota.limits[$0] > 0 }
+                .map {
+                    "\(quota.limits[$0]) \($0.rawValue.dropLast(quota.limits[$0] == 1 ? 1 : 0))/s"
+                }
+            text = "the operator limited \(change.subject) to \(limits.joined(separator: " and "))"
+        } else {
+            transaction.changes.append(.delete(key: key))
+            text = "the operator removed the quota of \(change.subject)"
+        }
+        let table = change.subject.kind == .table ? change.subject.name : nil
+        outbox.decide(text, event: .plain(.quotaChanged), table: table, in: cluster)
+        outbox.store(transaction, then: .quotas(accepted, request))
+    }
+}
+
+extension QuotaResource {
+    /// Parses a limit as operators write it; 0 for `none`.
+    public func parseLimit(_ text: String) throws(DatabaseError) -> UInt64 {
+        if text == "none" { return 0 }
+        func refusal(_ cause: String) -> DatabaseError {
+            let form = self == .bytes ? "size, such as 10MiB or 1.5GB" : "whole number"
+            return DatabaseError(
+                .invalidRequest,
+                "the limit on \(rawValue) must be a positive \(form), or none; not "
+                    + "'\(text.prefix(64))'\(cause)")
+        }
+        let limit: UInt64?
+        do throws(QuantityError) {
+            limit = self == .bytes ? try SizeText.parse(text) : UInt64(text)
+        } catch {
+            throw refusal(": " + SizeText.explain(error))
+        }
+        guard let limit, limit > 0 else { throw refusal("") }
+        return limit
     }
 }

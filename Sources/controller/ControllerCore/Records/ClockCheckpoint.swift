@@ -5,6 +5,9 @@ import KVBase
 /// Stored every few seconds while a node is in maintenance, so that the next active controller can
 /// distinguish a clock change from elapsed time.
 struct ClockCheckpoint: Hashable, Sendable {
+    /// A clock that deviates from elapsed time by more milliseconds than this has been set.
+    static let stepMax: UInt64 = 60_000
+
     /// The key is among the settings, where controllers of the first release ignore it.
     static let key = Bytes("setting/clock.shown".utf8)
 

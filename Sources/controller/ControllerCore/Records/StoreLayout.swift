@@ -311,6 +311,9 @@ struct DurableState {
     var quotas: [Quota] = []
     var routers: [(slot: UInt32, member: RouterMember)] = []
 
+    /// The state of an empty store.
+    init() {}
+
     /// Throws `.newer` if a later release wrote the records, and `.storageFailed`, naming the
     /// record, if one cannot be read.
     init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {

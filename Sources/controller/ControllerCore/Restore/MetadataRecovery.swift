@@ -367,7 +367,7 @@ public struct MetadataRecovery {
                             + "connects")
                     nodes.set(
                         Node(
-                            id: placement.node, name: Controller.unknownNode(placement.node),
+                            id: placement.node, name: Node.placeholderName(placement.node),
                             rpcAddress: "", adminAddress: "", zone: "", isSpare: false,
                             diskCount: placement.disk + 1), for: placement.node)
                 }

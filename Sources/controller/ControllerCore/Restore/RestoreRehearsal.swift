@@ -13,16 +13,17 @@ public struct RestoreRehearsal {
         case refused(DatabaseError)
     }
 
-    private var controller: Controller
-    private let now: Instant
+    private var cluster: ClusterRecords
+    /// Receives the effects, which are never carried out.
+    private var outbox: Outbox
 
     /// `settings`: runtime settings that will be applied before the restores start.
     public init(
         _ controller: Controller, settings: [(name: String, value: String)] = [], now: Instant
     ) {
-        self.controller = controller
-        self.now = now
-        _ = self.controller.adopt(settings)
+        (cluster, outbox) = (controller.records, controller.outbox)
+        cluster.now = now
+        _ = cluster.adopt(settings)
     }
 
     /// Rehearses the start of a restore, taking earlier requests into account.
@@ -30,9 +31,8 @@ public struct RestoreRehearsal {
         if request.keepsID, let earlier = earlierAttempt(request) {
             return earlier.isFinished ? .restored : .running(earlier.id)
         }
-        var effects = ControllerEffects()
         do throws(DatabaseError) {
-            try controller.restore(request, RequestID(0), now: now, into: &effects)
+            try RestoreAdmission.restore(request, RequestID(0), &cluster, &outbox)
             return .starts
         } catch {
             return .refused(error)
@@ -40,8 +40,8 @@ public struct RestoreRehearsal {
     }
 
     private func earlierAttempt(_ request: RestoreRequest) -> OperationRecord? {
-        guard let table = controller.tables.id(named: request.name),
-            let record = controller.operations.elements.last(where: {
+        guard let table = cluster.tables.id(named: request.name),
+            let record = cluster.operations.elements.last(where: {
                 $0.record.restore?.table == table
             })?.record, let work = record.restore, work.records == request.records,
             work.proofs.map(\.floor) == request.recoveryPoints, work.skipsGaps == request.skipsGaps,

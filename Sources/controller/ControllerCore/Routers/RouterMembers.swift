@@ -147,3 +147,29 @@ public struct RouterMembers: Sendable {
         return removed.map(\.member)
     }
 }
+
+extension RouterMembers {
+    mutating func observe(_ event: RouterEvent, _ cluster: ClusterRecords, _ outbox: inout Outbox) {
+        let now = cluster.now
+        guard outbox.isActive else { return }
+        handle(event, now: now, wallClock: cluster.wallClock(now))
+        for member in expire(after: cluster.runtime.time(.routersRemoveAfter), now: now) {
+            outbox.decide(
+                "removed router \(member.identity.name): \(member.state) for longer than "
+                    + RuntimeSetting.routersRemoveAfter.name, event: .plain(.daemonsChanged),
+                kind: .daemon, in: cluster)
+        }
+        let transaction = takeChanges(at: cluster.formatVersion)
+        if !transaction.changes.isEmpty { outbox.store(transaction, then: .nothing) }
+    }
+
+    mutating func removeRouter(
+        _ name: String, _ request: RequestID, _ cluster: ClusterRecords, _ outbox: inout Outbox
+    ) throws(DatabaseError) {
+        try remove(named: name)
+        outbox.decide(
+            "the operator removed router \(name)", event: .plain(.daemonsChanged), kind: .daemon,
+            in: cluster)
+        outbox.store(takeChanges(at: cluster.formatVersion), then: .response(request))
+    }
+}

@@ -36,7 +36,7 @@ protocol ClusterView {
     var dataBackup: DataBackup { get }
     var histories: SortedRecords<ShardID, ShardHistory> { get }
     var leaderTransfers: LeaderTransfers { get }
-    var log: DecisionLog { get }
+    var inheritedCheck: Decision? { get }
     var refusals: Refusals { get }
     /// Lets a rule read what other rules publish. Only `RuleSlot` writes it.
     var rules: RuleSet { get set }
@@ -63,20 +63,9 @@ protocol ClusterView {
     // MARK: Plans
 
     func places(now: Instant) -> ReplicaPlacer
-    func plan(split: SplitRequest, now: Instant) throws(DatabaseError) -> ShardPlan
-    func plan(moveOf id: ShardID, to target: MoveTarget, now: Instant) throws(DatabaseError)
-        -> ShardPlan
-    func plan(mergeOf id: ShardID, now: Instant) throws(DatabaseError) -> ShardPlan
-    func choose(
-        _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
-        operations: UInt64, isForRelief: Bool, forcesCopy: Bool, now: Instant
-    ) throws(DatabaseError) -> TargetChoice
-    func choose(
-        _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
-        with only: NodeID, _ space: ReplicaPlacer.SpaceRequirement, avoiding avoided: [NodeID],
-        heir: NodeID?,
-        bytes: UInt64?, in placer: ReplicaPlacer
-    ) -> Result<Replacement, DatabaseError>
+    var shardPlanner: ShardOperationPlanner { get }
+    var shardTargets: ShardTargetChooser { get }
+    var replicaPlanner: ReplacementPlanner { get }
 
     // MARK: Text
 
@@ -91,9 +80,7 @@ extension ClusterView {
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
         with only: NodeID = .none, heir: NodeID? = nil, among placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
-        choose(
-            group, replacing: old, preference, with: only, .beyondReserve, avoiding: [], heir: heir,
-            bytes: nil, in: placer)
+        replicaPlanner.choose(group, replacing: old, preference, with: only, heir: heir, in: placer)
     }
 
     /// Whether rules may start another shard operation. Proposals are not limited.

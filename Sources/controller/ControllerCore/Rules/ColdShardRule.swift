@@ -152,14 +152,14 @@ struct ColdShardRule: Rule {
         let sustain = RuntimeSetting.mergeSustain
         let text =
             "\(cluster.title(of: lower)) and its right neighbour \(seam.upper), created by a "
-            + "split, have the load of \(Controller.counted(usage.load)) small reads/s and "
+            + "split, have the load of \(groupedDigits(usage.load)) small reads/s and "
             + "\(quantity(usage.bytes)) together, and were cold for "
             + "\(sustain.write(cluster.runtime[sustain]))"
         do throws(DatabaseError) {
             if let obstacle = obstacle(toMerge: seam, into: lower.group, in: cluster) {
                 throw DatabaseError(.refused, obstacle)
             }
-            let plan = try cluster.plan(mergeOf: seam.lower, now: cluster.now)
+            let plan = try cluster.shardPlanner.plan(mergeOf: seam.lower, now: cluster.now)
             if let objection = cluster.balancingKeyspace.objection(to: plan.work) {
                 throw DatabaseError(.refused, objection)
             }

@@ -296,7 +296,7 @@ extension Lag {
     }
 
     fileprivate func description(now: Instant, patience: Nanoseconds) -> String {
-        let count = "\(Controller.counted(entries)) entries behind its leader"
+        let count = "\(groupedDigits(entries)) entries behind its leader"
         let seconds = (now - since).count / 1_000_000_000
         if now - movedAt >= patience { return count + " and received nothing for \(seconds) s" }
         if snapshots > Self.snapshotsMax {

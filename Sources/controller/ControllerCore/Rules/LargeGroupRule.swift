@@ -77,13 +77,13 @@ struct LargeGroupRule: Rule {
                     + "split.keys, colocation)")
         }
         guard size.bytes > large.bytes / 2 else {
-            return try cluster.plan(moveOf: shard.id, to: .any, now: cluster.now)
+            return try cluster.shardPlanner.plan(moveOf: shard.id, to: .any, now: cluster.now)
         }
         // Chosen by room alone: the split's own choice would also demand relief from requests.
-        let target = try cluster.choose(
+        let target = try cluster.shardTargets.choose(
             .any, for: table, from: large.group, bytes: size.bytes / 2, operations: 0,
             isForRelief: false, forcesCopy: false, now: cluster.now)
-        var split = try cluster.plan(
+        var split = try cluster.shardPlanner.plan(
             split: SplitRequest(
                 table: table.name, shard: shard.id,
                 at: table.partitioning == .range ? size.middle : nil,

@@ -85,7 +85,7 @@ struct LargeShardRule: Rule {
             throw DatabaseError(.refused, "its leader found no split key")
         }
         let mayMove = cluster.keyspace.allowsSplit(of: shard)
-        var plan = try cluster.plan(
+        var plan = try cluster.shardPlanner.plan(
             split: SplitRequest(
                 table: table.name, shard: shard.id,
                 at: table.partitioning == .range ? report.middle : nil,

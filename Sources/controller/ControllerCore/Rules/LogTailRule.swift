@@ -96,7 +96,9 @@ struct LogTailRule: Rule {
         else { return nil }
         var request = SplitRequest(table: table.name, shard: shard.id, at: cut, to: to)
         request.movesLower = false
-        guard var plan = try? cluster.plan(split: request, now: cluster.now) else { return nil }
+        guard var plan = try? cluster.shardPlanner.plan(split: request, now: cluster.now) else {
+            return nil
+        }
         plan.grounds = "new records go to the upper half, so the older ones need no copy"
         return plan
     }
@@ -138,7 +140,7 @@ struct LogTailRule: Rule {
         }
         // The source is about to become large, which justifies a new group.
         guard !fits(source),
-            let choice = try? cluster.choose(
+            let choice = try? cluster.shardTargets.choose(
                 .any, for: table, from: source, bytes: piece, operations: 0, isForRelief: false,
                 forcesCopy: false, now: cluster.now)
         else { return nil }

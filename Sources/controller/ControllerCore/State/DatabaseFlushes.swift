@@ -136,7 +136,7 @@ struct DatabaseFlushes: Sendable {
 
 extension DatabaseFlushes.Readiness {
     /// `claims`: see `Tables.claimedNames`.
-    init(of planned: Shard, claims: [Bytes], in cluster: Controller) {
+    init(of planned: Shard, claims: [Bytes], in cluster: ClusterRecords) {
         guard let shard = cluster.shards[planned.id], shard.range == planned.range,
             cluster.tables.isActive(shard.table)
         else {
@@ -153,6 +153,20 @@ extension DatabaseFlushes.Readiness {
             self = .ready(leader: leader, .shard(shard.group, command))
         } else {
             self = .leaderless
+        }
+    }
+}
+
+extension DatabaseFlushes {
+    mutating func advanceAll(_ cluster: ClusterRecords, _ outbox: inout Outbox) {
+        expire(now: cluster.now, &outbox)
+        for (request, waiting) in self.waiting {
+            guard let table = waiting.first?.table else { continue }
+            let claims = cluster.tables.claimedNames(in: table)
+            let readiness = waiting.map {
+                DatabaseFlushes.Readiness(of: $0, claims: claims, in: cluster)
+            }
+            advance(request, readiness, &outbox)
         }
     }
 }

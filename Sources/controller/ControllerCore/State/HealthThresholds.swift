@@ -5,7 +5,7 @@ import KVBase
 public struct HealthThresholds: Sendable {
     private let runtime: RuntimeSettings
 
-    public init(of controller: Controller) { runtime = controller.runtime }
+    public init(of controller: Controller) { runtime = controller.records.runtime }
 
     public var sustain: Nanoseconds { runtime.time(.healthSustain) }
     public var errorsPercent: UInt64 { runtime[.healthErrorsPercent] }

@@ -45,7 +45,7 @@ struct LogMemory: Sendable {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     func reminders(for node: NodeStatus) -> [LogReminder] {
         node.groups.compactMap { id in
             guard let group = groups[id], let index = group.placementIndex(node: node.record.id)

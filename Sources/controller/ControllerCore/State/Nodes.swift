@@ -67,7 +67,7 @@ public struct NodeStatus: Sendable {
     var unsettledAt = Instant.origin
     /// From its latest load report; nil below format version 6.
     public internal(set) var vitals: NodeVitals?
-    /// Its wall clock is too far ahead; see `Controller+Clocks`.
+    /// Its wall clock is too far ahead; see `LivenessMonitor.observeClocks`.
     var isClockAhead = false
     /// Groups that it leads whose records are dated ahead of the clocks.
     public internal(set) var datedAhead: [DatedAhead] = []

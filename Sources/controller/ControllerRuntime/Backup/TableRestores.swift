@@ -144,7 +144,8 @@ final class TableRestores {
         backups.data?.jobs.end(
             job,
             result.map { request in
-                let seconds = context.core.controller?.secondsToRestore(bytes: request.tableBytes)
+                let seconds = context.core.controller?.records.secondsToRestore(
+                    bytes: request.tableBytes)
                 return JSONValue(encoding: RestorePlanView(request, seconds: seconds))
             })
     }

@@ -38,7 +38,7 @@ final class Watermarks {
         _ completion: @escaping ([GroupID: LogPosition]) -> Void
     ) {
         guard let controller = core.controller, controller.isActive else { return completion([:]) }
-        let (positions, silent) = controller.commitPositions(reportedAfter: start)
+        let (positions, silent) = controller.records.commitPositions(reportedAfter: start)
         let waited = core.loop.now - start
         let isAwaited =
             waited < Self.otherGroupsPatience

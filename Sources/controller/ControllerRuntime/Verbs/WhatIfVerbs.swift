@@ -139,7 +139,7 @@ private final class ClusterCopies {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     fileprivate var leaderlessGroups: [LeaderlessGroup] {
         // For look-up only.
         var held: [GroupID: Set<TableID>] = [:]

@@ -198,7 +198,7 @@ public struct UnattendedRun {
 extension Controller {
     /// Differs after a leader has changed, or an operation has begun, advanced or ended.
     fileprivate var activity: [UInt64] {
-        let operations = storedOperations
+        let operations = records.storedOperations
         let steps = operations.lazy.filter { !$0.record.isFinished }.map {
             UInt64($0.record.step.rawValue)
         }
@@ -207,7 +207,7 @@ extension Controller {
 
     /// The rule that has started a copy, and what it copies.
     fileprivate func cause(of subject: CopyAdvance.Subject) -> String {
-        let open = storedOperations.map(\.record).filter { !$0.isFinished }
+        let open = records.storedOperations.map(\.record).filter { !$0.isFinished }
         return switch subject {
         case .replica(let replica, _):
             "\(open.first { $0.new.replica == replica }?.origin ?? "unknown") (replicas)"

@@ -62,7 +62,7 @@ struct LeaderTransfer: OperationMachine {
             throw DatabaseError(
                 .refused,
                 "\(name) is in maintenance and cannot lead; end the maintenance first with: "
-                    + Controller.endOfMaintenance(name))
+                    + MaintenanceWindows.endCommand(for: name))
         }
         // When both are ahead it may be the controller's clock that is wrong.
         guard !node.isClockAhead || cluster.nodes[leader.node]?.isClockAhead == true else {
@@ -138,7 +138,7 @@ struct LeaderTransfer: OperationMachine {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     public func planTransfer(of id: GroupID, to name: String) throws(DatabaseError) -> (
         leader: Placement, next: Placement
     ) {

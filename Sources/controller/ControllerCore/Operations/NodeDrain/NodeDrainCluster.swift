@@ -29,15 +29,16 @@ protocol NodeDrainCluster: ClusterState {
     ) throws(DatabaseError) -> Replacement
 }
 
-extension Controller: NodeDrainCluster {
+extension ClusterRecords: NodeDrainCluster {
     var pendingRepairs: [(group: GroupID, node: NodeID)] { rules.repair.claims }
+
     var disksAwaitedByRepairs: [Placement] { rules.repair.awaitedDisks }
 
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
         with only: NodeID, _ freeSpace: ReplicaPlacer.SpaceRequirement, among placer: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
-        choose(group, replacing: old, preference, with: only, freeSpace, in: placer)
+        replicaPlanner.choose(group, replacing: old, preference, with: only, freeSpace, in: placer)
     }
 
     public func planReplacements(of name: String, with wanted: String?, now: Instant)
@@ -50,26 +51,11 @@ extension Controller: NodeDrainCluster {
         try NodeDrainPlanner(cluster: self, now: now).planDrain(of: name)
     }
 
-    /// Lets a drained node receive replicas again.
-    mutating func endDrain(
-        _ name: String, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
-    ) throws(DatabaseError) {
-        let node = try find(node: name)
-        try checkUnoccupied(node)
-        guard node.isHeld else {
-            throw DatabaseError(.refused, "\(name) is not drained: it already accepts replicas")
-        }
-        let id = node.record.id
-        let last = operations.elements.last { $0.empties(id) }
-        var transaction = MetadataTransaction()
-        transaction.changes.append(.delete(key: StoreKey.held(id)))
-        decide(
-            "\(name) may hold replicas again: \(OperationRecord.operatorReason)",
-            event: .plain(.nodeUndrained), nodes: [id],
-            now: now,
-            into: &effects)
-        store(
-            transaction,
-            then: .released(id, request, last?.record.id ?? .none), into: &effects)
+    func planReplacement(
+        of name: String, in id: GroupID, with wanted: String?, isNamed: Bool,
+        after last: Replacement?, among placer: ReplicaPlacer
+    ) throws(DatabaseError) -> Replacement {
+        try replicaPlanner.planReplacement(
+            of: name, in: id, with: wanted, isNamed: isNamed, after: last, among: placer)
     }
 }

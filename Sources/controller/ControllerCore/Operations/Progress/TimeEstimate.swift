@@ -42,7 +42,7 @@ extension TimeEstimate {
     }
 }
 
-extension Controller {
+extension ClusterRecords {
     /// Empty for an operation that is paused, or copies nothing itself.
     public func timeEstimate(of status: OperationStatus, now: Instant) -> TimeEstimate {
         let (record, rates) = (status.record, operations.rates)

@@ -135,7 +135,7 @@ enum OwnerRecovery {
     }
 }
 
-extension Controller: OwnerRecoveryCluster {
+extension ClusterRecords: OwnerRecoveryCluster {
     public func planOwnerLoss(of id: GroupID, from wanted: String?, now: Instant)
         throws(DatabaseError) -> OwnerLoss
     {

@@ -38,9 +38,9 @@ public struct ClusterBalance: Hashable, Sendable {
             return (low == high ? words(low) : "\(words(low)) to \(words(high))")
                 + (noun.isEmpty ? "" : high == 1 ? " " + noun : " \(noun)s")
         }
-        return span(nodes.map { UInt64($0.replicas) }, Controller.counted, "replica") + " and "
-            + span(nodes.map { UInt64(max(0, $0.leaders)) }, Controller.counted, "leader")
-            + " per node, " + span(groups.map(\.operations), Controller.counted)
+        return span(nodes.map { UInt64($0.replicas) }, groupedDigits, "replica") + " and "
+            + span(nodes.map { UInt64(max(0, $0.leaders)) }, groupedDigits, "leader")
+            + " per node, " + span(groups.map(\.operations), groupedDigits)
             + " requests/s and " + span(groups.map(\.bytes), quantity) + " per group"
     }
 }

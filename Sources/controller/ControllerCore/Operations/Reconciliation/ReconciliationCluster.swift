@@ -14,8 +14,10 @@ protocol ReconciliationCluster: ClusterState {
     func nameClaims(for tables: [Table]) -> [NameClaim]
 }
 
-extension Controller: ReconciliationCluster {
+extension ClusterRecords: ReconciliationCluster {
     func backupUploader(of group: GroupID) -> NodeID? {
         dataBackup[group].flatMap { nodes[$0.node]?.isLive == true ? $0.node : nil }
     }
+
+    func nameClaims(for tables: [Table]) -> [NameClaim] { NameClaims.claims(for: tables, self) }
 }

@@ -33,16 +33,22 @@ protocol ReplacementCluster: QuorumGroupState {
     func describe(_ plan: Replacement) -> String
 }
 
-extension Controller: ReplacementCluster {
+extension ClusterRecords: ReplacementCluster {
     func chooseNode(
         for record: OperationRecord, only: NodeID, avoiding avoided: [NodeID],
         allowsDegraded: Bool, now: Instant
     ) -> Result<Replacement, DatabaseError> {
         let placer = places(now: now)
-        return choose(
-            record.group, replacing: record.old, preference(of: record), with: only,
+        return replicaPlanner.choose(
+            record.group, replacing: record.old, replicaPlanner.preference(of: record), with: only,
             avoiding: avoided, in: allowsDegraded ? placer : placer.withoutDegraded())
     }
+
+    func isStandIn(_ plan: Replacement, avoiding avoided: [NodeID]) -> Bool {
+        replicaPlanner.isStandIn(plan, avoiding: avoided)
+    }
+
+    func describe(_ plan: Replacement) -> String { replicaPlanner.describe(plan) }
 }
 
 /// The serving leader of a group, and its latest report.

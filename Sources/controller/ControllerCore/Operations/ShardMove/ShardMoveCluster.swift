@@ -42,7 +42,7 @@ protocol ShardMoveCluster: ShardLookup {
     func digestPatience(for shard: Shard) -> Nanoseconds
 }
 
-extension Controller: ShardMoveCluster {
+extension ClusterRecords: ShardMoveCluster {
     var formerCopyRetention: Nanoseconds { runtime.time(.releaseAfter) }
 
     func voters(of group: GroupID) -> [NodeID] {
@@ -54,12 +54,4 @@ extension Controller: ShardMoveCluster {
     func size(of shard: ShardID) -> UInt64? { shards.size(of: shard)?.bytes }
 
     func copyReport(of shard: ShardID) -> CopyReport? { shards.copies[shard] }
-
-    /// Delivers a node's response to `checkHandover`.
-    mutating func diskChecked(on node: NodeID, for id: OperationID, _ outcome: CommandOutcome) {
-        guard operations[id]?.shardCommands.contains(outcome.id) == true else { return }
-        operations.update(id, as: ShardMove.self) { $0.diskChecked(on: node, outcome.error) }
-        // After an error, the node is asked again at the next tick, which avoids a busy loop.
-        if outcome.error == nil { operations.wake(id) }
-    }
 }

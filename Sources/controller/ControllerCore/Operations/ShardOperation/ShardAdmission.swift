@@ -152,12 +152,17 @@ enum ShardAdmission {
     }
 }
 
-extension Controller: ShardAdmissionCluster {
+extension ClusterRecords: ShardAdmissionCluster {
     func choose(_ target: MoveTarget, for work: ShardWork, of table: Table, now: Instant)
         throws(DatabaseError) -> (target: TargetChoice, method: MoveMethod?)
     {
-        let choice = try choose(
+        let choice = try shardTargets.choose(
             target, for: table, from: work.source, bytes: work.bytes, operations: 0, now: now)
-        return (choice, storable(HandoverPolicy(self, from: work.source).method(for: choice)))
+        return (
+            choice,
+            shardPlanner.storable(HandoverPolicy(self, from: work.source).method(for: choice))
+        )
     }
+
+    func describe(_ plan: ShardPlan) -> String { shardPlanner.describe(plan) }
 }

@@ -27,7 +27,7 @@ protocol ShardOperationCluster: ClusterState, ShardLookup {
         -> String?
 }
 
-extension Controller: ShardOperationCluster {
+extension ClusterRecords: ShardOperationCluster {
     func objection(toHandover work: ShardWork) -> String? {
         work.isHandover ? HandoverPolicy(self, from: work.source).objection(to: work.target) : nil
     }
@@ -40,7 +40,13 @@ extension Controller: ShardOperationCluster {
         if isOptional, !record.isCancelled, let safeguard = rules.repair.pauseReason {
             return "optional copies wait while \(safeguard)"
         }
-        return lackOfSpace(toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now)
-            .map { "there is no room for a copy: \($0)" }
+        return shardTargets.lackOfSpace(
+            toCopy: work, record.rule == nil ? .enough : .beyondReserve, now: now
+        )
+        .map { "there is no room for a copy: \($0)" }
+    }
+
+    func obstacle(to record: OperationRecord, _ work: ShardWork) -> String? {
+        MoveLimits(cluster: self).obstacle(to: record, work)
     }
 }

@@ -22,7 +22,7 @@ struct QuorumRestoreReplicas {
     var areAllLive: Bool
 }
 
-extension Controller: TableRestoreCluster {
+extension ClusterRecords: TableRestoreCluster {
     func restoreReplicas(of shard: Shard, _ table: Table) -> QuorumRestoreReplicas? {
         guard let status = owners[shard.id], let group = groups[shard.group] else { return nil }
         let live = zip(group.record.placements, group.reports).filter { placement, report in

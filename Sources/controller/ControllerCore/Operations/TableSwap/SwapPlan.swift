@@ -11,7 +11,9 @@ public struct SwapPlan: Sendable {
     /// The record count of each table, or nil if one of its shards has not been counted yet.
     public let recordCounts: [UInt64?]
 
-    public init(_ name: String, with other: String, in cluster: Controller) throws(DatabaseError) {
+    public init(_ name: String, with other: String, in cluster: ClusterRecords)
+        throws(DatabaseError)
+    {
         guard cluster.formatVersion >= .tableSwaps else {
             throw DatabaseError(
                 .refused,
@@ -48,12 +50,12 @@ public struct SwapPlan: Sendable {
         }
         let highest = shards.map(\.epoch).max() ?? Epoch.none
         swap = SwapRecord(first: first, second: second, epoch: highest.next())
-        for shard in shards + [name, other].compactMap(cluster.home) {
+        for shard in shards + [name, other].compactMap({ NameClaims.homeShard(of: $0, cluster) }) {
             try Self.checkAvailable(shard, in: cluster)
         }
     }
 
-    private static func idleTable(_ name: String, in cluster: Controller) throws(DatabaseError)
+    private static func idleTable(_ name: String, in cluster: ClusterRecords) throws(DatabaseError)
         -> Table
     {
         guard DatabaseID(tableName: name) == nil else {
@@ -70,7 +72,8 @@ public struct SwapPlan: Sendable {
 
     /// Clients of both tables wait for the slowest group, so a swap that cannot finish must not
     /// begin.
-    private static func checkAvailable(_ shard: Shard, in cluster: Controller) throws(DatabaseError)
+    private static func checkAvailable(_ shard: Shard, in cluster: ClusterRecords)
+        throws(DatabaseError)
     {
         let group = try cluster.find(group: shard.group)
         guard let placement = cluster.owners[shard.id]?.placement,

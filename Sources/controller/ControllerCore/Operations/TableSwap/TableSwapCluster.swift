@@ -12,18 +12,6 @@ protocol TableSwapCluster: QuorumGroupState {
     func nameClaims(for tables: [Table]) -> [NameClaim]
 }
 
-extension Controller: TableSwapCluster {
-    var isStoringReconciliation: Bool { outbox.isStoring { $0.kind == .reconcile } }
-}
-
-extension Controller {
-    /// Publishes a stored name, in one map update with the placements that were withheld.
-    mutating func publishSwapped(_ table: Table) {
-        tables.keep(table)
-        tables.reserve(table)
-        outbox.publish(.table(table))
-        for status in owners.elements where shards[status.shard]?.table == table.id {
-            outbox.publish(.owners(status.shard, status.placement))
-        }
-    }
+extension ClusterRecords: TableSwapCluster {
+    var isStoringReconciliation: Bool { isStoring { $0.kind == .reconcile } }
 }

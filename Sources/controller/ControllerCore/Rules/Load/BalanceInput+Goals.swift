@@ -59,7 +59,7 @@ extension BalanceInput: GoalSource {
         case .node(let id): cluster.name(id)
         case .shard(let id): cluster.shards[id].map(cluster.title) ?? "shard \(id)"
         case .bytes(let bytes): quantity(UInt64(clamping: bytes))
-        case .count(let count): Controller.counted(UInt64(clamping: count))
+        case .count(let count): groupedDigits(UInt64(clamping: count))
         }
     }
 

@@ -148,7 +148,7 @@ struct BalanceRule: Rule {
     /// Counts the shard moves of earlier controllers towards the budget, and closes a prediction that they left open.
     private mutating func takeOver(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
-        let last = cluster.log.decisions.last { $0.check != nil }
+        let last = cluster.inheritedCheck
         balancer = Balancer(firstCheckID: max((last?.check?.id ?? 0) + 1, cluster.wallClock(now)))
         for status in cluster.operations.elements where !status.isProposed {
             let record = status.record
@@ -272,7 +272,7 @@ struct BalanceRule: Rule {
             // Well below the limit, so that no proposal comes and goes.
             guard let rate = cluster.rate(of: record.group, now: cluster.now), rate <= limit / 5 * 4
             else { return nil }
-            return "group \(record.group) serves \(Controller.counted(rate)) requests/s now"
+            return "group \(record.group) serves \(groupedDigits(rate)) requests/s now"
         }
         // From an earlier controller, or from before `split.rate` was reset.
         guard cluster.now - cluster.activeSince >= Self.warmUp else { return nil }

@@ -35,7 +35,8 @@ extension ClusterView {
             return .replica(
                 try replacement(of: old, in: id, .share, with: to, among: placer).get(),
                 reason: reason)
-        case .moveShard(let id, _): planned = try plan(moveOf: id, to: target ?? .any, now: now)
+        case .moveShard(let id, _):
+            planned = try shardPlanner.plan(moveOf: id, to: target ?? .any, now: now)
         case .split(let id, let key), .splitAndMove(let id, let key, _, _):
             guard let table = shards[id].flatMap({ tables[$0.table] }) else {
                 throw DatabaseError(.refused, "there is no shard \(id)")
@@ -48,7 +49,7 @@ extension ClusterView {
             if case .splitAndMove(_, _, let side, _) = step.action {
                 request.movesLower = side == .lower
             }
-            planned = try plan(split: request, now: now)
+            planned = try shardPlanner.plan(split: request, now: now)
             if step.goal == .groupRate,
                 let pattern = loads.shards[id]?.pattern(in: table.partitioning)
             {
@@ -75,7 +76,7 @@ extension ClusterView {
     /// Requests alone say nothing about a few expensive ones, such as scripts.
     private func describeShift(of step: GoalStep) -> String {
         let whole = max(1, step.load.leader, step.relieved?.cost ?? 0)
-        let requests = Controller.counted(UInt64(clamping: step.load.requests))
+        let requests = groupedDigits(UInt64(clamping: step.load.requests))
         return "this shifts about \(max(1, step.load.leader * 100 / whole)) % of the node's load"
             + (step.load.requests > 0 ? ", in \(requests) requests/s" : "")
     }

@@ -1,0 +1,152 @@
+// The state of the data backup, as operations and reports read it.
+
+import KVBase
+import QuorumCore
+import ShardCore
+
+/// A log that the data backup follows: that of a Raft group, or that of one replica of a quorum table.
+struct BackedUpLog {
+    /// The backup knows the log under this ID.
+    var id: GroupID
+    var group: GroupID
+    /// The node that appends log entries, if any.
+    var writer: NodeID?
+    /// How far the log is committed, and when that was reported.
+    var reported: (commit: GroupBackup.Entry, at: Instant)?
+}
+
+extension ClusterRecords: BackupCluster {
+    /// Whether any node is configured to upload changes to a data backup.
+    public var hasDataBackup: Bool { nodes.elements.contains { $0.backup != nil } }
+
+    /// The time between uploads. Below format version 6, nodes always upload every second.
+    public var dataBackupInterval: Nanoseconds {
+        formatVersion >= .backupDestinations
+            ? runtime.time(.dataBackupInterval) : UploadSchedule.intervalMin
+    }
+
+    /// The recovery point objective. A group whose backup lags by more than this is late.
+    public var dataBackupLagMax: Nanoseconds {
+        Nanoseconds(
+            DataBackup.lagMax.count + dataBackupInterval.count - UploadSchedule.intervalMin.count)
+    }
+
+    /// Why nothing at all is backed up; nil while some node sends changes.
+    public var dataBackupObstacle: DatabaseError? {
+        guard formatVersion >= .dataBackup else {
+            return DatabaseError(
+                .refused,
+                "data backups need format version 4, but the cluster is at \(formatVersion.rawValue): see "
+                    + "kvctl upgrade status")
+        }
+        return hasDataBackup
+            ? nil
+            : DatabaseError(
+                .refused,
+                "no node has a backup destination: set backup.destination (or data-backup.to) on every node"
+            )
+    }
+
+    /// Estimates the seconds until new copies cover the holes. `clock` is in Unix nanoseconds.
+    public func secondsToClose(_ holes: [BackupHole], clock: UInt64) -> UInt64 {
+        var bytes: [NodeID: UInt64] = [:]
+        for shard in shards.elements
+        where holes.contains(where: {
+            $0.table == shard.table && $0.range.overlaps(shard.range)
+        }) {
+            // A node copies one range after the other.
+            bytes[dataBackup[shard.group]?.node ?? .none, default: 0] +=
+                shards.size(of: shard.id)?.bytes ?? 0
+        }
+        let most = bytes.values.max() ?? 0
+        let arrival =
+            holes.filter { !$0.isCut }.map { $0.known.time + DataBackup.arrivalMax }.max() ?? 0
+        return (arrival - min(arrival, clock)) / 1_000_000_000
+            + (secondsToCopy(shardBytes: most) ?? most / DataBackup.copyBytesPerSecondMin)
+    }
+
+    /// Refuses operations on the data backup below its format version, because older controllers could not read
+    /// them.
+    func expectDataBackups() throws(DatabaseError) {
+        if formatVersion < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
+    }
+
+    /// How far the groups' logs are committed, by what their leaders have reported since `start`, and the groups without
+    /// such a report. Commands and reports share a connection, so a report includes the commands that ended before it.
+    public func commitPositions(reportedAfter start: Instant) -> (
+        positions: [GroupID: (term: Term, index: LogIndex)], silent: Set<GroupID>
+    ) {
+        var positions: [GroupID: (term: Term, index: LogIndex)] = [:]
+        var silent: Set<GroupID> = []
+        for log in backedUpLogs where !log.id.isStream {
+            if let reported = log.reported, reported.at > start, let term = reported.commit.term {
+                positions[log.id] = (term, reported.commit.index)
+            } else {
+                silent.insert(log.id)
+            }
+        }
+        return (positions, silent)
+    }
+
+    func isBackedUp(_ log: GroupID, through entry: GroupBackup.Entry) -> Bool {
+        dataBackup[log]?.hasStored(entry) == true
+    }
+
+    var backedUpLogs: [BackedUpLog] {
+        var logs: [BackedUpLog] = []
+        for group in groups.elements where group.record.state == .active && group.record.isRaftGroup
+        {
+            let id = group.record.id
+            var log = BackedUpLog(id: id, group: id, writer: serving(id))
+            // A new leader does not know at once how far the one before it has committed.
+            if let index = group.placementIndex(node: group.leader.node),
+                let report = group.reports[index], report.isServing
+            {
+                log.reported = ((report.lastTerm, report.commit), group.reportedAt[index])
+            }
+            logs.append(log)
+        }
+        for backup in dataBackup.elements where backup.group.isStream && !backup.isAway {
+            logs.append(
+                BackedUpLog(
+                    id: backup.group, group: backup.source, writer: backup.node,
+                    reported: backup.replica.map { (commit: (nil, $0.commit), at: $0.at) }))
+        }
+        return logs
+    }
+
+    private func isSending(_ replica: ReplicaID) -> Bool {
+        dataBackup[GroupID(streamOf: replica)]?.isAway == false
+    }
+
+    /// The groups in which fewer owners than a read quorum upload without a gap. Writes to them
+    /// cannot currently be restored.
+    var groupsLackingStreams: Set<GroupID> {
+        var lacking: Set<GroupID> = []
+        for status in owners.elements where !status.isDropped {
+            guard let shard = shards[status.shard], let policy = tables[shard.table]?.quorum
+            else { continue }
+            let readers = status.placement.readers
+            let whole = readers.count {
+                isSending($0) && dataBackup[GroupID(streamOf: $0)]?.isTorn == false
+            }
+            if whole < policy.among(readers.count).reads {
+                lacking.insert(status.group)
+            }
+        }
+        return lacking
+    }
+
+    /// The key ranges that the backup must contain for each stream of an uploading replica.
+    public var backedUpStreams: [(stream: TableID, range: KeyRange)] {
+        var streams: [(stream: TableID, range: KeyRange)] = []
+        for status in owners.elements where !status.isDropped {
+            guard let shard = shards[status.shard] else { continue }
+            for replica in status.settled where isSending(replica) {
+                streams.append(
+                    (TableID(streamOf: replica), StreamKey.range(shard.table, shard.range)))
+            }
+        }
+        return streams
+    }
+}

@@ -1,0 +1,180 @@
+// Lookups that combine several kinds of records.
+
+import BalanceCore
+import KVBase
+import QuorumCore
+import ShardCore
+
+extension ClusterRecords {
+    /// Returns milliseconds since 1970, or 0 if the runtime has not supplied the wall clock yet.
+    func wallClock(_ now: Instant) -> UInt64 {
+        guard let clock else { return 0 }
+        return clock.milliseconds + (now - clock.at).count / 1_000_000
+    }
+
+    /// Returns the name of the table that a decision concerns, or an empty string.
+    func tableName(_ shard: ShardID, _ operation: OperationID) -> String {
+        let record = operations[operation]?.record
+        // A restored table is hidden at first, and a drill's copy stays hidden.
+        if let restore = record?.restore { return restore.source }
+        if let swap = record?.swap { return swap.first.name }
+        let table = shards[shard]?.table ?? record?.work?.table
+        return table.flatMap { tables[$0]?.name } ?? ""
+    }
+
+    /// Only stored operations are shown, because one that never reaches the store passes its ID on to another.
+    public var storedOperations: [OperationStatus] { operations.elements.filter(\.isStored) }
+
+    public func storedOperation(_ id: OperationID) -> OperationStatus? {
+        operations[id].flatMap { $0.isStored ? $0 : nil }
+    }
+
+    /// Refuses a filter that names something unknown.
+    public func checkKnown(
+        _ group: GroupID?, _ shard: ShardID?, _ operation: OperationID?
+    ) throws(DatabaseError) {
+        if let group { _ = try find(group: group) }
+        if let shard { _ = try find(shard: shard) }
+        if let operation { _ = try find(operation) }
+    }
+
+    func activeTable(named name: String) throws(DatabaseError) -> Table {
+        guard let id = tables.id(named: name) else {
+            guard !name.contains(":") else {
+                throw DatabaseError(
+                    .tableNotFound,
+                    "there is no table named \(name); an inline hash becomes a table when one of "
+                        + "its fields is written with KV.PUT")
+            }
+            let known = tables.elements.filter { $0.state == .active }.prefix(20).map(\.name)
+            throw DatabaseError(
+                .tableNotFound,
+                "there is no table named \(name)"
+                    + (known.isEmpty
+                        ? "; the cluster has no tables"
+                        : "; there are \(known.joined(separator: ", "))")
+            )
+        }
+        guard let table = tables[id], tables.isActive(id) else {
+            throw DatabaseError(.refused, "table \(name) is still being created; retry")
+        }
+        return table
+    }
+
+    func find(shard id: ShardID) throws(DatabaseError) -> Shard {
+        guard let shard = shards[id] else {
+            throw DatabaseError(
+                .refused, "there is no shard \(id); see: kvctl shard list")
+        }
+        return shard
+    }
+
+    /// The shards of dropped tables that the group has yet to remove. A lost group never does, so
+    /// they are dropped with it, and nodes that return delete its replicas.
+    func droppedShards(of id: GroupID) -> [Shard] {
+        tables.procedures.elements.filter { $0.isDrop && $0.phase == .commanding }
+            .flatMap { $0.shards.filter { $0.group == id } }
+    }
+
+    /// Whether any operation involves the group, including proposed and not yet stored ones.
+    func isNamedByOperation(_ id: GroupID) -> Bool {
+        func names(_ record: OperationRecord) -> Bool {
+            record.group == id || record.work?.source == id || record.work?.target == id
+        }
+        return operations.open.contains { names($0.record) } || isStoring(names)
+    }
+
+    /// The number of groups of a kind that are formed at once. Shards cannot move between quorum
+    /// groups, so there is one of those per node, to spread the load.
+    func groupsFormed(of kind: GroupKind) -> Int {
+        let eligible = kind.isRaftGroup ? 0 : nodes.elements.count(where: \.isEligible)
+        return max(1, settings.groupsInitial, eligible)
+    }
+
+    /// Whether a node has a hint replica, which may keep writes for other replicas.
+    public func hasHintReplica(_ node: NodeID) -> Bool {
+        groups.elements.contains { group in group.stored.others.contains { $0.node == node } }
+    }
+
+    /// Returns updated records for the shards whose hint replicas differ from the group's.
+    func lateShards(of group: GroupRecord) -> [OwnerRecord] {
+        let wanted = group.hintReplicas
+        return owners.of(group.group.id).filter {
+            $0.placement.isSettled && $0.placement.hintReplicas != wanted
+        }.map { $0.record.with($0.placement.substituting(wanted)) }
+    }
+
+    /// The number of distinct machines on which nodes were seen.
+    public var machineCount: Int { Set(nodes.elements.compactMap(\.machine)).count }
+
+    /// Returns an error if a replica is being copied to a node that otherwise looks empty.
+    func arrival(at node: NodeStatus) -> DatabaseError? {
+        let (id, name) = (node.record.id, node.record.name)
+        let coming = operations.open.first {
+            $0.record.kind.bringsReplica && !$0.isProposed && $0.record.new.node == id
+        }
+        if let coming {
+            return DatabaseError(
+                .refused,
+                "operation \(coming.record.id) is copying a replica to \(name); wait for it, or "
+                    + "stop it with: kvctl ops cancel \(coming.record.id)")
+        }
+        if groups.planned.contains(where: { $0.group.placements.contains { $0.node == id } }) {
+            return DatabaseError(.unavailable, "a group is being formed on \(name); retry")
+        }
+        let isChosen = isStoring {
+            $0.kind.bringsReplica && $0.new.node == id && $0.step != .proposed && !$0.isFinished
+        }
+        return isChosen
+            ? DatabaseError(
+                .unavailable, "\(name) has just been chosen to host a new replica; retry")
+            : nil
+    }
+
+    /// The oldest recovery point that a running restore or drill reads. The backup must keep what it needs.
+    public var oldestRecoveryPointInUse: Sequencer? {
+        operations.open.compactMap { $0.record.restore }.flatMap { work in
+            work.proofs.isEmpty ? [work.records.recoveryPoint] : work.proofs.map(\.floor)
+        }.filter { $0 != .zero }.min()
+    }
+
+    /// Returns how often the refusal that this decision logged has recurred since.
+    public func repeats(of decision: UInt64) -> Int {
+        refusals.list.first { $0.decision == decision }?.repeats ?? 0
+    }
+
+    /// Returns the node's load, counting all groups that have a replica on it.
+    public func load(ofNode id: NodeID) -> NodeForecast {
+        let bytes = (nodes[id]?.groups ?? []).reduce(0) { $0 + shards.bytes(in: $1) }
+        return NodeForecast(node: id, operations: rate(ofNode: id), bytes: bytes)
+    }
+
+    /// Requests per second of the groups that a node leads.
+    func rate(ofNode id: NodeID) -> UInt64 {
+        (nodes[id]?.groups ?? []).reduce(0) { total, group in
+            groups[group]?.leader.node == id
+                ? total + loads.operations(of: group) : total
+        }
+    }
+
+    /// Predicts the first nominee: of the nodes with a complete replica, the one that leads the
+    /// fewest groups. `chosen` lists the leaders predicted for the plan's other groups.
+    public func likelyLeader(on places: [NodeID], after chosen: [NodeID] = []) -> NodeID? {
+        func rank(_ node: NodeID) -> (Int, Int, NodeID) {
+            (
+                nodes[node]?.isInMaintenance == true ? 1 : 0,
+                (nodes[node]?.expectedLeaders ?? 0) + chosen.count(where: { $0 == node }), node
+            )
+        }
+        return places.min { rank($0) < rank($1) }
+    }
+
+    /// The balancer, whose smoothed loads and budget the reports show.
+    public var balancer: Balancer { rules.balancing.balancer }
+
+    /// Nodes that stay busy, the busiest first. Unlike the balancer's list, this respects a set `split.rate`.
+    public var overloads: [Overload] { rules.balancing.overloads }
+
+    /// The groups that exceed `split.rate`. The list is empty unless that is set.
+    public var hotGroups: [HotGroup] { balancer.hotGroups }
+}

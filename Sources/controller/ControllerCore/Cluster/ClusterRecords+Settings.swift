@@ -1,0 +1,97 @@
+// The settings and the format version that are in effect.
+
+import BalanceCore
+import KVBase
+import SecurityCore
+import ShardCore
+import ValueCore
+
+extension ClusterRecords {
+    /// Every setting that can be changed at run time.
+    public var configuration: [SettingStatus] { runtime.list }
+
+    /// The setting `cluster.name`, or the start of the cluster id.
+    public var clusterName: String {
+        runtime[.clusterName] == 0 ? String(hex(clusterID).prefix(8)) : runtime.text(.clusterName)
+    }
+
+    /// The retention period of the data backup.
+    public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
+
+    /// The setting `copy.rate` in bytes per second; nil while it is off, or while some nodes may not know it.
+    public var copyRateLimit: UInt64? {
+        formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
+    }
+
+    /// The longest time that any rule waits before it reacts to a failure or to load.
+    public var longestWait: Nanoseconds {
+        max(
+            runtime.time(.repairAfter), runtime.time(.lagAfter), repairGrace,
+            runtime.time(.repairPauseMax),
+            runtime.time(.splitSustain) + runtime.time(.splitQuiet),
+            runtime.time(.rebalanceSustain) + runtime.time(.rebalanceQuiet))
+    }
+
+    public func mode(of rule: RuleName) -> RuleMode { runtime.mode(rule) }
+
+    /// Loads the stored settings, and returns messages for the decision log. A setting that this
+    /// release does not know or allow keeps its default.
+    mutating func adopt(_ settings: [(name: String, value: String)]) -> [String] {
+        var objections: [String] = []
+        var left = settings
+        // Some settings depend on others that may come later, so refused ones are tried once more.
+        for _ in 0..<2 {
+            objections = []
+            left.removeAll { name, value in
+                do throws(DatabaseError) {
+                    try configured.set(try RuntimeSettings.setting(named: name), to: value)
+                    return true
+                } catch {
+                    objections.append(
+                        "the stored setting \(name) = \(value) is ignored: \(error.message)")
+                    return false
+                }
+            }
+        }
+        runtime = configured
+        return objections
+    }
+
+    /// Bytes that decisions about load may copy per hour.
+    public var balanceBudget: UInt64 { runtime[.balanceBudget] }
+
+    /// The finalized format version. No record of a higher version is stored.
+    public var formatVersion: FormatVersion { formatUpgrade.formatVersion }
+
+    /// Refuses a request below `version`. `features` is a plural, such as "quotas".
+    func requireFormatVersion(_ version: FormatVersion, for features: String) throws(DatabaseError)
+    {
+        guard formatVersion < version else { return }
+        throw DatabaseError(
+            .refused,
+            "\(features) need format version \(version.rawValue), but the cluster is at "
+                + "\(formatVersion.rawValue): see kvctl upgrade status")
+    }
+
+    /// Whether an operator holds the upgrade, even if that setting is not durable yet.
+    public var isUpgradeHeld: Bool { configured[.upgradeHold] != 0 }
+
+    /// How long all daemons must support the next format version before it is finalized.
+    public var upgradeWait: Nanoseconds { runtime.time(.upgradeAfter) }
+
+    /// All daemons that must support a format before it is written, in upgrade order.
+    public var daemons: [FormatUpgrade.Daemon] {
+        otherDaemons.filter { $0.kind == .controller }
+            + nodes.elements.filter { !$0.isSuperseded }.map { node in
+                FormatUpgrade.Daemon(
+                    kind: .node, name: node.record.name, version: node.version,
+                    formatVersions: node.formatVersions, isUp: node.isLive, marked: node.marked,
+                    replicas: node.groups.count,
+                    isIrreplaceable: !node.groups.isEmpty && node.groups.allSatisfy(hasLostMajority)
+                )
+            } + otherDaemons.filter { $0.kind == .router }
+    }
+
+    /// Whether the map shows tables being created, so that a name claim can be resolved.
+    var showsNewTables: Bool { formatVersion >= .loggedUpdates }
+}

@@ -1,0 +1,97 @@
+// How much groups hold, and how long it takes to copy that.
+
+import KVBase
+import ShardCore
+
+extension ClusterRecords {
+    /// The last measured size of a group's shards, including former copies that it still holds.
+    public func bytes(of group: GroupID) -> UInt64 {
+        var total = shards.bytes(in: group)
+        addUpFormer { if $0 == group { total += $1 } }
+        return total
+    }
+
+    /// Estimates the bytes that a new replica of the group must copy. If the group was never
+    /// measured, as when its leader and the controller were lost together, it is charged with all
+    /// space on its disks that measured groups do not explain. It counts at least as an average
+    /// group there, because records can be larger than their size on disk.
+    func bytesToCopy(of id: GroupID) -> UInt64 {
+        guard let group = groups[id], !shards.isCounted(id) else { return bytes(of: id) }
+        let parts = group.record.placements.indices.compactMap { index -> UInt64? in
+            let placement = group.record.placements[index]
+            guard let node = nodes[placement.node], node.isLive,
+                Int(placement.disk) < node.disks.count,
+                group.reports[index]?.state == .active, isUpToDate(placement.replica)
+            else { return nil }
+            let data = node.disks[Int(placement.disk)].dataBytes
+            let there = node.groups.filter { other in
+                groups[other]?.record.placements.contains {
+                    $0.node == placement.node && $0.disk == placement.disk
+                } ?? false
+            }
+            let counted = there.reduce(0) { $0 + shards.bytes(in: $1) }
+            return max(data - min(data, counted), data / UInt64(max(1, there.count)))
+        }
+        return max(bytes(of: id), parts.min() ?? 0)
+    }
+
+    /// The result of `bytes(of:)` for all groups. For look-up only.
+    func bytesOfGroups() -> [GroupID: UInt64] {
+        var totals: [GroupID: UInt64] = [:]
+        for group in groups.elements {
+            totals[group.record.id] = shards.bytes(in: group.record.id)
+        }
+        addUpFormer { totals[$0, default: 0] += $1 }
+        return totals
+    }
+
+    /// Reports the bytes that groups hold of shards which other groups own.
+    private func addUpFormer(_ take: (GroupID, UInt64) -> Void) {
+        for status in pendingDeletions.former.elements {
+            take(status.record.group, status.record.bytes)
+        }
+        for status in operations.open {
+            guard pendingDeletions.former[status.record.id] == nil, status.hasBegun,
+                let work = status.record.work, !work.isHandover,
+                let shard = shards[work.moving], let group = secondHolder(of: shard, work)
+            else { continue }
+            take(group, shards.size(of: shard.id)?.bytes ?? 0)
+        }
+    }
+
+    /// The group that a moving shard is leaving, or is being rolled back to.
+    private func secondHolder(of shard: Shard, _ work: ShardWork) -> GroupID? {
+        if shard.group == work.target { return work.source }
+        return work.isReversed ? work.target : nil
+    }
+
+    /// The bytes that a move or a restore is expected to copy in all; 0 if unknown. The copy may exceed them.
+    public func expectedBytes(of status: OperationStatus) -> UInt64 {
+        let copied = status.copied
+        if let restore = status.record.restore {
+            guard status.restoreProgress?.copiedAt == nil else { return copied.bytes }
+            // A drill has counted the live table.
+            let records = restore.proofs.reduce(0) { $0 &+ $1.records }
+            return copied.bytes(ofRecords: records) ?? restore.bytes
+        }
+        guard let work = status.record.work else { return 0 }
+        if shards.copies[work.moving]?.isWhole == true { return copied.bytes }
+        // The plan of a split only estimates the part. The source reports it after the cut.
+        return shards.size(of: work.moving)?.bytes ?? work.bytes
+    }
+
+    /// About how many seconds it takes to copy and verify a shard's records; nil when no copy was timed.
+    public func secondsToCopy(shardBytes: UInt64) -> UInt64? {
+        operations.rates.seconds(toMove: shardBytes, limit: copyRateLimit)
+    }
+
+    /// Estimates the seconds needed to copy the new replicas of these plans.
+    public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
+        operations.rates.seconds(toFill: plans, parallelMax: runtime[.replacementsMax])
+    }
+
+    /// Estimates the seconds needed to restore a table.
+    public func secondsToRestore(bytes: UInt64) -> UInt64? {
+        operations.rates.seconds(toRestore: bytes)
+    }
+}

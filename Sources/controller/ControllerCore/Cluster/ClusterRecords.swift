@@ -1,0 +1,113 @@
+import KVBase
+import ShardCore
+
+/// What the controller knows about the cluster: the stored records, and the latest reports of the nodes. It
+/// answers questions and decides nothing. Parts change it, while rules, planners and machines only read it.
+///
+/// No copy may be kept while the controller handles an event, or the next write would copy whole collections.
+public struct ClusterRecords: ClusterView, Sendable {
+    /// The cluster's ID, which was chosen at random when the cluster was created.
+    public let clusterID: UInt64
+    /// When the metadata was last restored, in milliseconds since 1970; 0 for never.
+    public let restoredAt: UInt64
+    public let settings: ControllerSettings
+    /// The stored runtime settings.
+    var runtime: RuntimeSettings
+    /// The runtime settings including the changes that are not durable yet.
+    var configured: RuntimeSettings
+    public internal(set) var formatUpgrade: FormatUpgrade
+    var ids: IDAllocators
+
+    /// The time of the event that is being handled.
+    var now = Instant.origin
+    /// When this controller became active, or `.origin` before that.
+    var activeSince = Instant.origin
+    /// The wall clock as the runtime last reported it.
+    var clock: (at: Instant, milliseconds: UInt64)?
+
+    public internal(set) var nodes = Nodes()
+    /// Nodes that announced their shutdown and have not returned. Unlike in maintenance, they count as down.
+    var cleanStops: NodeTimers
+    /// The controllers and routers, as the runtime last reported them.
+    var otherDaemons: [FormatUpgrade.Daemon] = []
+    public internal(set) var groups = Groups()
+    var formations = GroupFormations()
+    var leaderTransfers = LeaderTransfers()
+    public internal(set) var tables: Tables
+    public internal(set) var shards: Shards
+    /// Every shard that an operation has worked on has a history.
+    var histories = SortedRecords<ShardID, ShardHistory>()
+    public internal(set) var owners = Owners()
+    public internal(set) var loads = Loads()
+    var prices = PriceEstimate()
+
+    var operations: Operations
+    /// The operation records that are on their way to the store, oldest first.
+    var storingOperations: [OperationRecord] = []
+    public internal(set) var pendingDeletions: PendingDeletions
+    public internal(set) var dataBackup = DataBackup()
+    public internal(set) var restoreSources = RestoreSources()
+
+    /// The state of the rules, which includes what they have concluded, such as which replicas lag.
+    var rules = RuleSet()
+    var refusals = Refusals()
+    /// The last decision of an earlier controller that made or checked a prediction of the balancer.
+    let inheritedCheck: Decision?
+
+    /// Loads everything except the stored settings, for which there is `adopt`. `clusterCandidate` becomes the
+    /// cluster's ID if the store is empty.
+    init(
+        _ durable: DurableState = DurableState(), standby: StandbyShards? = nil,
+        settings: ControllerSettings,
+        clusterCandidate: UInt64, now: Instant
+    ) {
+        clusterID = durable.cluster == 0 ? clusterCandidate : durable.cluster
+        restoredAt = durable.restoredAt
+        self.settings = settings
+        runtime = RuntimeSettings(settings)
+        configured = runtime
+        formatUpgrade = durable.formatUpgrade
+        ids = durable.ids
+        cleanStops = NodeTimers(durable.stops, now: now, key: StoreKey.stop)
+        shards = Shards(standby, durable.shards)
+        tables = Tables(durable.tables, &shards)
+        operations = Operations(durable.operations, next: durable.nextOperation, now: now)
+        pendingDeletions = PendingDeletions(durable.retired, durable.former)
+        inheritedCheck = durable.decisions.last { $0.check != nil }
+        for node in durable.nodes { nodes.add(node, now: now) }
+        for record in durable.groups { groups.insert(record, on: &nodes) }
+        for record in durable.owners {
+            guard let shard = shards[record.shard] else { continue }
+            owners.keep(record, in: shard.group, isShown: true)
+            if shard.state == .dropping { owners.drop(shard.id) }
+        }
+        for (group, nomination) in durable.nominations {
+            groups.update(group) { $0.nomination = nomination }
+        }
+        for id in durable.held { nodes.update(id) { $0.isHeld = true } }
+        for history in durable.histories { histories.set(history, for: history.shard) }
+        rules.repair = RepairRule(durable, now: now)
+        rules.coldShards = ColdShardRule(stored: durable.cold)
+        for (node, weight) in durable.weights { nodes.update(node) { $0.weight = weight } }
+        for (node, record) in durable.probations where settings.detectsGrayFailures {
+            nodes.update(node) { $0.probation = Probation(record, now: now) }
+        }
+        for (node, _) in durable.maintenances {
+            nodes.update(node) { $0.maintenanceEnd = .distantFuture }
+        }
+    }
+
+    public var proceduresInFlight: Int { tables.procedures.count }
+
+    /// Returns whether a matching operation record is on its way to the store.
+    func isStoring(_ matches: (OperationRecord) -> Bool) -> Bool {
+        storingOperations.contains(where: matches)
+    }
+
+    // MARK: Planners
+
+    public var shardPlanner: ShardOperationPlanner { ShardOperationPlanner(cluster: self) }
+    public var replicaPlanner: ReplacementPlanner { ReplacementPlanner(cluster: self) }
+    public var rebalancePlanner: RebalancePlanner { RebalancePlanner(cluster: self) }
+    var shardTargets: ShardTargetChooser { ShardTargetChooser(cluster: self) }
+}

@@ -1,0 +1,202 @@
+import KVBase
+import ShardCore
+
+/// An operator's change to the colocation of tables, which are given by name.
+public enum ColocationChange: Hashable, Sendable {
+    case declare([String])
+    case release([String])
+    case setScope(String, TransactionScope)
+}
+
+/// Stores which tables must stay in one group, as routers report it and as operators declare it.
+enum ColocationChanges {
+    /// A router's report may be this much older than a release, and must not undo it.
+    private static let reportDelayMax = Nanoseconds.seconds(3)
+    /// A report may name hundreds of new tables, which would displace other decisions.
+    private static let decisionsPerReportMax = 4
+
+    /// Keeps the tables of each link together from now on. If a rule had separated them, `ReunionRule` moves them back.
+    static func observe(
+        _ links: [TransactionLink], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
+    ) {
+        guard cluster.formatVersion >= .colocation else { return }
+        var changed = SortedRecords<TableID, Table>()
+        var decisions = 0
+        for link in links {
+            guard let first = cluster.shards[link.first], let second = cluster.shards[link.second]
+            else { continue }
+            let ids = Set([first.table, second.table]).sorted()
+            let joined = ids.compactMap { cluster.tables[$0] }.filter {
+                obstacle(toColocating: $0, cluster) == nil
+                    && !cluster.tables.wasReleased($0.id, within: reportDelayMax, now: cluster.now)
+            }
+            guard joined.count == ids.count else { continue }
+            let isSeparated = first.group != second.group
+            // Data that an operator or its creation put into different groups stays there. One stray transaction must
+            // not gather a large table in one group.
+            guard
+                !isSeparated || cluster.home(of: first) == cluster.home(of: second)
+                    || isDeclaredTogether(first.table, second.table, cluster)
+            else { continue }
+            let records = cluster.tables.colocated.joining(joined, client: link.client) {
+                colocation in
+                guard isSeparated, !colocation.awaitsReunion else { return }
+                (colocation.awaitsReunion, colocation.client) = (true, link.client)
+            }
+            for table in records {
+                keepColocation(of: table, &cluster, &outbox)
+                changed.set(table, for: table.id)
+            }
+            guard !records.isEmpty, decisions < decisionsPerReportMax else { continue }
+            decisions += 1
+            outbox.decide(
+                "\(Table.list(joined)) will stay in one group: client \(link.client) sent a transaction"
+                    + (link.isRefused && isSeparated
+                        ? " that failed because a rule had separated its keys"
+                        : " over several records"),
+                event: .plain(.ruleNotice), table: joined[0].name, in: cluster)
+        }
+        if !changed.isEmpty {
+            storeColocation(of: changed.elements, then: .nothing, &outbox)
+        }
+    }
+
+    static func apply(
+        _ change: ColocationChange, _ request: RequestID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) throws(DatabaseError) {
+        try cluster.requireFormatVersion(.colocation, for: "colocation and transaction scopes")
+        var records: [Table]
+        let text: String
+        switch change {
+        case .declare(let names):
+            let named = try colocatableTables(named: names, cluster)
+            if let other = named.first(where: { GroupKind($0) != GroupKind(named[0]) }) {
+                throw DatabaseError(
+                    .refused,
+                    "\(Table.list([named[0], other])) cannot share a group, because they differ in engine or replicas"
+                )
+            }
+            records = cluster.tables.colocated.joining(named, client: "") {
+                ($0.isDeclared, $0.awaitsReunion) = (true, true)
+            }
+            text = "the operator colocated \(Table.list(named))"
+        case .release(let names):
+            records = try colocatableTables(named: names, cluster)
+            for index in records.indices { records[index].colocation = nil }
+            text = "the operator released \(Table.list(records)) from colocation"
+        case .setScope(let name, let scope):
+            records = try colocatableTables(named: [name], cluster)
+            guard records[0].database == nil else {
+                throw DatabaseError(
+                    .refused, "the transactions of a database are always atomic as a whole")
+            }
+            records[0].transactionScope = scope
+            // Transactions that still need the table whole will be reported again.
+            if scope == .shard, records[0].colocation?.isDeclared == false {
+                records[0].colocation = nil
+            }
+            text = "the operator made transactions on table \(name) atomic per \(scope)"
+        }
+        cluster.refusals.forget(of: [.hotShard, .largeShard, .coldShards])
+        for table in records {
+            if table.colocation == nil { cluster.tables.didRelease(table.id, now: cluster.now) }
+            keepColocation(of: table, &cluster, &outbox)
+        }
+        outbox.decide(text, event: .plain(.ruleNotice), table: records.first?.name, in: cluster)
+        storeColocation(of: records, then: .response(request), &outbox)
+    }
+
+    static func endReunion(of id: TableID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox)
+    {
+        guard !isSwapping(setOf: id, cluster) else { return }
+        let records = cluster.tables.colocated.endingReunion(of: id)
+        for table in records { keepColocation(of: table, &cluster, &outbox) }
+        storeColocation(of: records, then: .nothing, &outbox)
+    }
+
+    /// A swap stores copies of the table records that it made at its start, so these must not change meanwhile.
+    private static func isSwapping(setOf id: TableID, _ cluster: ClusterRecords) -> Bool {
+        let set = cluster.tables.colocated.set(of: id)
+        return cluster.operations.open.contains { status in
+            status.record.swap?.ids.contains {
+                $0 == id || set != nil && cluster.tables.colocated.set(of: $0) == set
+            } == true
+        }
+    }
+
+    /// Applies and publishes the table's record before it is durable, so that a drop or swap that begins meanwhile
+    /// copies the new record. If the store fails, the next controller sends its own map, and routers report again.
+    private static func keepColocation(
+        of table: Table, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
+    ) {
+        cluster.tables.keep(table)
+        outbox.publish(.table(table))
+    }
+
+    private static func storeColocation(
+        of records: some Collection<Table>, then continuation: Outbox.Continuation,
+        _ outbox: inout Outbox
+    ) {
+        var transaction = MetadataTransaction()
+        for table in records { transaction.put(table) }
+        outbox.store(transaction, then: continuation)
+    }
+
+    private static func isDeclaredTogether(
+        _ first: TableID, _ second: TableID, _ cluster: ClusterRecords
+    ) -> Bool {
+        guard let one = cluster.tables[first]?.colocation,
+            let other = cluster.tables[second]?.colocation
+        else {
+            return false
+        }
+        return one.isDeclared && other.isDeclared && one.set == other.set
+    }
+
+    private static func colocatableTables(named names: [String], _ cluster: ClusterRecords)
+        throws(DatabaseError) -> [Table]
+    {
+        guard !names.isEmpty else {
+            throw DatabaseError(.invalidRequest, "name at least one table")
+        }
+        var found = SortedRecords<TableID, Table>()
+        for name in names {
+            let table = try cluster.activeTable(named: name)
+            if let obstacle = obstacle(toColocating: table, cluster) { throw obstacle }
+            found.set(table, for: table.id)
+        }
+        return Array(found.elements)
+    }
+
+    private static func obstacle(toColocating table: Table, _ cluster: ClusterRecords)
+        -> DatabaseError?
+    {
+        if table.quorum != nil {
+            return DatabaseError(
+                .refused, "table \(table.name) is a quorum table, which has no transactions")
+        }
+        if table.database != nil, table.name != Table.keyspace {
+            return DatabaseError(
+                .refused,
+                "table \(table.name) belongs to a database whose transactions cannot include tables"
+            )
+        }
+        guard cluster.tables.isActive(table.id), !isSwapping(setOf: table.id, cluster) else {
+            return DatabaseError(
+                .unavailable, "table \(table.name) is being changed by another operation; retry")
+        }
+        return nil
+    }
+}
+
+extension Table {
+    /// Names tables in a message: `table a`, `tables a and b`, `tables a, b, c and 4 more`.
+    public static func list(_ tables: [Table]) -> String {
+        var names = tables.prefix(3).map(\.name)
+        if tables.count > 3 { names.append("\(tables.count - 3) more") }
+        guard let last = names.popLast() else { return "no table" }
+        return names.isEmpty
+            ? "table \(last)" : "tables \(names.joined(separator: ", ")) and \(last)"
+    }
+}

@@ -1,0 +1,84 @@
+// What the runtime and the reports can read of the controller's parts.
+
+import BalanceCore
+import KVBase
+import SecurityCore
+import ShardCore
+
+extension Controller {
+    public var cluster: UInt64 { records.clusterID }
+    public var isActive: Bool { outbox.isActive }
+    public var hasResigned: Bool { activation.hasResigned }
+    /// The term in which this controller is active.
+    public var term: Term { outbox.term }
+    /// The newest revision of the metadata store that this controller knows of.
+    public var revision: Revision { outbox.revision }
+    public var network: NetworkDiagnosis { grayFailures.network }
+    /// When the upgrade finalizes automatically, in Unix milliseconds. Nil unless it is waiting.
+    public var finalizesAt: UInt64? { upgrader.finalizesAt(records) }
+
+    /// Returns the request whose plan shows what applying a proposal would do now.
+    public func proposed(_ id: OperationID) throws(DatabaseError) -> OperationRequest {
+        try ProposalReview.request(id, records)
+    }
+
+    // MARK: Counters since the start
+
+    public var nominationCount: UInt64 { leaders.nominationCount }
+    public var leaderChangeCount: UInt64 { leaders.leaderChangeCount }
+    public var heartbeatCount: UInt64 { liveness.heartbeatCount }
+    public var heartbeatsIgnoredCount: UInt64 { liveness.heartbeatsIgnoredCount }
+
+    /// Returns how many of the balancer's predictions this controller has checked with that verdict.
+    public func checkCount(_ verdict: DecisionCheck.Verdict) -> UInt64 {
+        outbox.log.verdicts[verdict] ?? 0
+    }
+
+    // MARK: Logs
+
+    /// Only durable decisions may be shown, since the numbers of the others can be reused.
+    public var storedDecisions: ArraySlice<Decision> { outbox.log.stored }
+    public var auditHead: AuditHead { outbox.log.auditHead }
+
+    // MARK: Security
+
+    public var security: Security { authority.security }
+    public var securityMembers: [SecurityMember] { authority.members }
+    public func isExchangeLate(now: Instant) -> Bool { authority.isExchangeLate(now: now) }
+
+    public func rivals(now: Instant) -> [(identity: Identity, address: String)] {
+        authority.rivals(now: now)
+    }
+
+    /// Returns whether the user or table that a quota limits exists.
+    public func exists(_ subject: QuotaSubject) -> Bool {
+        let name = subject.name
+        return switch subject.kind {
+        case .user: name == User.defaultName || security.state.user(named: name) != nil
+        case .table: DatabaseID(tableName: name) != nil || records.tables.id(named: name) != nil
+        }
+    }
+
+    // MARK: The cluster map
+
+    /// The map revision that an up-to-date subscriber has.
+    public var mapRevision: Revision { outbox.map.revision }
+
+    /// Returns the updates that a subscriber at `known` missed, or nil if it needs the whole map.
+    /// An update may exceed one frame; see `MapUpdate.pieces`.
+    public func mapSteps(since known: Revision) -> [MapUpdate]? { outbox.map.updates(since: known) }
+
+    /// Passes the whole map to `take`, in pieces that fit into frames.
+    public func wholeMap(_ scope: MapScope = .whole, _ take: (MapUpdate) -> Void) {
+        records.wholeMap(scope, at: mapRevision, take)
+    }
+
+    /// Returns what a subscriber at `known` needs to catch up: nothing, the updates it missed, or
+    /// the whole map in pieces.
+    public func mapUpdates(since known: Revision) -> [MapUpdate] {
+        if let steps = mapSteps(since: known) { return steps }
+        var pieces: [MapUpdate] = []
+        wholeMap { pieces.append($0) }
+        return pieces
+    }
+}

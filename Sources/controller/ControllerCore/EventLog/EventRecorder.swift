@@ -1,0 +1,70 @@
+import KVBase
+import ShardCore
+
+/// Logs daemons that join or leave, and findings and alerts, once they are stable.
+struct EventRecorder: Sendable {
+    private var daemonChanges = DaemonChanges()
+    private var findingChanges: FindingChanges
+    private var alertChanges: AlertChanges
+
+    /// `decisions` is the log that earlier controllers left.
+    init(_ decisions: [Decision]) {
+        findingChanges = FindingChanges(decisions)
+        alertChanges = AlertChanges(decisions)
+    }
+
+    /// Daemons reconnect to a newly active controller within this time.
+    private static let settling = Nanoseconds.seconds(10)
+    /// The most names that one log entry lists.
+    private static let namesMax = 8
+
+    /// Logs changes among the controllers and routers. `daemons` must list all of them.
+    mutating func observeDaemons(
+        _ daemons: [FormatUpgrade.Daemon], _ cluster: ClusterRecords, _ outbox: inout Outbox
+    ) {
+        let news = daemonChanges.news(
+            of: daemons, isSettling: cluster.now - cluster.activeSince < Self.settling,
+            now: cluster.now)
+        guard !news.isEmpty else { return }
+        outbox.decide(
+            news.prefix(Self.namesMax).joined(separator: "; ")
+                + (news.count > Self.namesMax ? "; and \(news.count - Self.namesMax) more" : ""),
+            event: .plain(.daemonsChanged), kind: .daemon, in: cluster)
+    }
+
+    // MARK: Findings
+
+    mutating func observeFindings(
+        _ findings: [ObservedFinding], _ cluster: ClusterRecords, _ outbox: inout Outbox
+    ) {
+        guard outbox.isActive else { return }
+        let news = findingChanges.news(of: findings, next: outbox.log.next, now: cluster.now)
+        record(news, as: .finding, cluster, &outbox)
+    }
+
+    mutating func observeAlerts(
+        _ alerts: [Alert], _ cluster: ClusterRecords, _ outbox: inout Outbox
+    ) {
+        guard outbox.isActive else { return }
+        let news = alertChanges.news(of: alerts, next: outbox.log.next)
+        record(news, as: .alert, cluster, &outbox)
+    }
+
+    private func record(
+        _ news: [FindingChanges.News], as kind: Decision.Kind, _ cluster: ClusterRecords,
+        _ outbox: inout Outbox
+    ) {
+        for one in news {
+            switch one {
+            case .found(let event, let links):
+                outbox.decide(
+                    event.text(at: cluster.formatVersion), event: event, kind: kind, links: links,
+                    in: cluster)
+            case .over(let event, let links, let told):
+                outbox.decide(
+                    "resolved: \(event.text(at: cluster.formatVersion))", event: .plain(.resolved),
+                    kind: .relief, cause: told, links: links, in: cluster)
+            }
+        }
+    }
+}

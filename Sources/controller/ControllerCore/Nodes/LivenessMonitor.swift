@@ -1,0 +1,240 @@
+import KVBase
+import ShardCore
+
+/// Decides from heartbeats, closed connections and the reports of peers whether each node is up, suspect or down.
+struct LivenessMonitor: Sendable {
+    private(set) var heartbeatCount: UInt64 = 0
+    private(set) var heartbeatsIgnoredCount: UInt64 = 0
+
+    /// Records a heartbeat and returns the node's status before it, or nil if the heartbeat is outdated or foreign.
+    mutating func accept(
+        _ heartbeat: NodeHeartbeat, on connection: ConnectionID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) -> NodeStatus? {
+        let now = cluster.now
+        guard outbox.isActive, let id = cluster.nodes.id(on: connection), id == heartbeat.node,
+            let node = cluster.nodes[id],
+            node.incarnation == heartbeat.incarnation,
+            heartbeat.sequence > node.sequence
+                || !node.hasReported
+        else {
+            heartbeatsIgnoredCount += 1
+            return nil
+        }
+        heartbeatCount += 1
+        if node.health != .up {
+            let silence = now - node.lastHeard
+            outbox.decide(
+                .nodeUp(node: node.record.name),
+                detail: silence < cluster.settings.nodeSuspectAfter
+                    ? "" : ", after \(groupedDigits(silence.count / 1_000_000)) ms", kind: .daemon,
+                nodes: [id], in: cluster)
+            cluster.nodes.update(id) { $0.unsettledAt = now }
+        }
+        if !node.hasReported || node.health != .up { cluster.owners.wake() }
+        let hasFailure =
+            heartbeat.disks.contains { $0.state == .failed }
+            || heartbeat.replicas.contains {
+                $0.state == .failed && cluster.pendingDeletions.retired[$0.replica] == nil
+            }
+        cluster.nodes.update(id) { node in
+            node.health = .up
+            node.downSince = nil
+            node.delays.add(heartbeat, silence: now - node.lastHeard, now: now)
+            node.lastHeard = now
+            node.sequence = heartbeat.sequence
+            node.mapRevision = heartbeat.mapRevision
+            node.loopDelay = heartbeat.loopDelay
+            node.disks = heartbeat.disks
+            if let load = heartbeat.load {
+                (node.vitals, node.blockedGroups) = (load.vitals, load.blockedGroups)
+            }
+            node.marked = heartbeat.marked
+            node.silentFollowers = heartbeat.silentFollowers
+            node.datedAhead = heartbeat.datedAhead
+            node.failedSince = hasFailure ? node.failedSince ?? now : nil
+            node.hasReported = true
+            node.reporters = []
+        }
+        return node
+    }
+
+    /// Records that the node on this connection is shutting down cleanly. That is no failure, and repair waits for
+    /// its return.
+    func recordShutdown(
+        on connection: ConnectionID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
+    ) {
+        guard outbox.isActive, let id = cluster.nodes.id(on: connection) else { return }
+        GrayFailureDetector.excuse([id], &cluster)
+        let time = cluster.timerReading
+        guard let change = cluster.cleanStops.start(id, at: time) else { return }
+        outbox.store(change)
+    }
+
+    func connectionClosed(
+        _ connection: ConnectionID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
+    ) {
+        for node in cluster.nodes.elements where node.reporters.contains(connection) {
+            cluster.nodes.update(node.record.id) { $0.reporters.removeAll { $0 == connection } }
+        }
+        guard let id = cluster.nodes.disconnect(connection), outbox.isActive else { return }
+        GrayFailureDetector.recordFailure(of: id, &cluster)
+        suspect(id, because: "its connection broke", &cluster, &outbox)
+    }
+
+    /// Handles a peer's report that it cannot reach the node. Two such reports make the node suspect, and so does
+    /// one if its heartbeat is overdue.
+    func observeUnreachable(
+        _ id: NodeID, by reporter: ConnectionID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) {
+        guard outbox.isActive, let node = cluster.nodes[id], cluster.nodes.id(on: reporter) != id
+        else { return }
+        NodeAddresses.recordUnreached(id, by: reporter, &cluster)
+        guard node.health == .up else {
+            // For a node that never reconnected to this controller, this shows that it will not.
+            if node.connection == nil {
+                cluster.nodes.update(id) { node in
+                    if !node.reporters.contains(reporter) { node.reporters.append(reporter) }
+                }
+                for group in node.groups where cluster.groups[group]?.hasLeader == false {
+                    GroupSupervisor.supervise(group, &cluster, &outbox)
+                }
+            }
+            return
+        }
+        var reporters: [UInt64] = []
+        cluster.nodes.update(id) { node in
+            if !node.reporters.contains(reporter) { node.reporters.append(reporter) }
+            reporters = node.reporters.map(\.number)
+        }
+        if reporters.count >= 2 || cluster.now - node.lastHeard > cluster.settings.heartbeatDue {
+            let who = reporters.count == 1 ? "a peer finds" : "\(reporters.count) peers find"
+            suspect(id, because: "\(who) it unreachable", &cluster, &outbox)
+        }
+    }
+
+    /// Marks nodes as suspect or down when they have been silent for too long.
+    func checkNodes(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
+        let now = cluster.now
+        let patience = min(
+            cluster.settings.heartbeatDue, cluster.settings.nodeSuspectAfter,
+            cluster.settings.nodeDownAfter)
+        for pulse in cluster.nodes.pulses.elements
+        where !pulse.isDown && now - pulse.lastHeard > patience {
+            let id = pulse.node
+            guard let node = cluster.nodes[id] else { continue }
+            let silence = now - node.lastHeard
+            if node.health == .up, silence > cluster.settings.nodeSuspectAfter {
+                suspect(
+                    id, because: "no heartbeat for \(silence.count / 1_000_000) ms", &cluster,
+                    &outbox)
+            } else if node.health == .up, !node.reporters.isEmpty,
+                silence > cluster.settings.heartbeatDue
+            {
+                suspect(
+                    id, because: "a peer finds it unreachable and its heartbeat is overdue",
+                    &cluster, &outbox)
+            } else if node.health == .suspect, silence > cluster.settings.nodeDownAfter {
+                cluster.nodes.update(id) { node in
+                    node.health = .down
+                    node.downSince = now
+                }
+                cluster.nodes.update(id) { $0.unsettledAt = now }
+                outbox.decide(
+                    .nodeDown(node: node.record.name, silenceMs: silence.count / 1_000_000),
+                    kind: .daemon, nodes: [id], in: cluster)
+            }
+        }
+    }
+
+    /// Marks the node as suspect. Its leaders and nominees are replaced at once.
+    private func suspect(
+        _ id: NodeID, because reason: String, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) {
+        let now = cluster.now
+        guard let node = cluster.nodes[id], node.health == .up else { return }
+        // A node that is heard here may be unreachable through the fault of those that report it.
+        let isSilent =
+            now - node.lastHeard
+            > min(cluster.settings.heartbeatDue, cluster.settings.nodeSuspectAfter)
+        if isSilent, node.connection != nil { GrayFailureDetector.recordFailure(of: id, &cluster) }
+        cluster.nodes.update(id) { node in
+            node.health = .suspect
+            node.reporters = []
+        }
+        cluster.nodes.update(id) { $0.unsettledAt = now }
+        outbox.decide(
+            .nodeSuspect(node: node.record.name, reason: reason), kind: .daemon, nodes: [id],
+            groups: node.groups.filter { cluster.groups[$0]?.leader.node == id }, in: cluster)
+        for group in node.groups {
+            guard let status = cluster.groups[group] else { continue }
+            if status.leader.node == id {
+                LeaderElection.loseLeader(group, isLost: true, because: reason, &cluster, &outbox)
+                GroupSupervisor.supervise(group, &cluster, &outbox)
+            } else if let attempt = status.attempt,
+                status.placementIndex(replica: attempt.nomination.nominee)
+                    == status.placementIndex(node: id)
+            {
+                // The nominee was lost before it led, so the next one is nominated at once.
+                cluster.groups.updateAttempt(of: group) { $0.deadline = now }
+                GroupSupervisor.supervise(group, &cluster, &outbox)
+            }
+        }
+    }
+
+    /// Discards what the node's previous process reported. The new process leads no group.
+    static func processRestarted(
+        _ id: NodeID, _ grayFailures: inout GrayFailureDetector, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) {
+        guard let node = cluster.nodes[id] else { return }
+        // The new process may register before the old connection is found broken.
+        if node.isLive { GrayFailureDetector.recordFailure(of: id, &cluster) }
+        grayFailures.forget(id, cluster)
+        cluster.nodes.update(id) { node in
+            node.probation.recordRestart()
+            node.vitals = nil
+            node.blockedGroups = []
+            node.delays = DelayHistory()
+            node.sequence = 0
+            node.loopDegradation = nil
+            node.diskDegradations = []
+        }
+        for group in node.groups {
+            guard let status = cluster.groups[group], let index = status.placementIndex(node: id)
+            else {
+                continue
+            }
+            cluster.groups.update(group) { $0.reports[index] = nil }
+            if status.leader.node == id {
+                LeaderElection.loseLeader(
+                    group, isLost: true, because: "its process restarted", &cluster, &outbox)
+                GroupSupervisor.supervise(group, &cluster, &outbox)
+            }
+        }
+    }
+
+    /// Marks the nodes whose wall clock is ahead. Record versions never decrease, so a leader there would push all
+    /// later versions ahead, in every group that takes over a shard. Such a node therefore leads only if no other
+    /// can (`MaintenanceWindows` moves its leaders away), and then dates its writes by the controller's clock
+    /// (`ClockOffset.bounded`).
+    func observeClocks(
+        ahead connections: [ConnectionID], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
+    ) {
+        guard outbox.isActive else { return }
+        for node in cluster.nodes.elements {
+            let isAhead = node.connection.map(connections.contains) ?? false
+            guard isAhead != node.isClockAhead else { continue }
+            let id = node.record.id
+            cluster.nodes.update(id) { $0.isClockAhead = isAhead }
+            outbox.decide(
+                isAhead
+                    ? "the clock of \(node.record.name) is ahead: its leaders are moved to "
+                        + "other nodes"
+                    : "the clock of \(node.record.name) is not ahead any more",
+                event: .plain(isAhead ? .clockAhead : .clockCorrected), nodes: [id], in: cluster)
+        }
+    }
+}

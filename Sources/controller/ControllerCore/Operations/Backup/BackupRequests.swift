@@ -1,0 +1,44 @@
+import KVBase
+import ShardCore
+
+/// Starts a `BackupOperation`, and delivers the result of the job that the runtime runs for it.
+enum BackupRequests {
+    static func begin(
+        _ kind: OperationRecord.Kind, _ request: RequestID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) throws(DatabaseError) {
+        if let running = cluster.operations.open.first(where: { $0.record.kind == kind }) {
+            throw cluster.isWorkedOn("the backup", running)
+        }
+        if kind == .backupData || kind == .verifyData { try cluster.expectDataBackups() }
+        if kind == .backupData, let obstacle = cluster.dataBackupObstacle { throw obstacle }
+        OperationStore.begin(BackupOperation.start(kind), request: request, &cluster, &outbox)
+    }
+
+    static func jobEnded(
+        _ id: OperationID, _ result: Result<String, DatabaseError>, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) {
+        // It may have been cancelled meanwhile.
+        guard outbox.isActive, let status = cluster.operations[id], !status.isStoring,
+            !status.record.isFinished
+        else { return }
+        ActionExecutor.perform(
+            BackupOperation.jobEnded(status.record, result), of: id, &cluster, &outbox)
+    }
+
+    // MARK: Logs
+
+    /// Has every group log a watermark, so that the data backup soon covers the present. Nothing reports the end:
+    /// the caller polls the backup.
+    static func markLogs(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
+        guard outbox.isActive, cluster.formatVersion >= .dataBackup, cluster.hasDataBackup else {
+            return
+        }
+        cluster.dataBackup.uploads.flush()
+        for log in cluster.backedUpLogs {
+            guard let writer = log.writer else { continue }
+            outbox.command(writer, .mark(log.group), .hold)
+        }
+    }
+}

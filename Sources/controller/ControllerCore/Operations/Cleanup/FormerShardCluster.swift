@@ -1,0 +1,33 @@
+// What the cleanup after operations reads of the cluster.
+
+import KVBase
+import ShardCore
+
+extension ClusterRecords: FormerShardCluster {
+    /// Returns when a former copy may be deleted, in milliseconds since 1970.
+    public func releaseTime(of record: FormerShard) -> UInt64 {
+        record.since + (record.departure == .handedOver ? 0 : runtime[.releaseAfter] / 1_000_000)
+    }
+
+    /// Returns the target's former copy of the keys that move to it. The group refuses them until it is deleted.
+    func formerShard(inTheWayOf work: ShardWork) -> FormerShard? {
+        guard work.moving != .none, let range = (shards[work.moving] ?? shards[work.shard])?.range
+        else { return nil }
+        return pendingDeletions.former.elements.first { status in
+            status.record.group == work.target && status.record.table == work.table
+                && status.record.range.overlaps(range)
+        }?.record
+    }
+
+    /// The replicas that returned to a group which went on without them, each with a lower bound of the log
+    /// entries that only it has. Those may include acknowledged writes.
+    public var stranded: [(replica: RetiredReplica, entries: UInt64)] {
+        pendingDeletions.retired.elements.compactMap { replica in
+            guard let end = replica.end, let last = pendingDeletions.ends[replica.replica],
+                last > end
+            else { return nil }
+            let common = min(last.index, end.index)
+            return (replica, max(1, last.index.rawValue - common.rawValue))
+        }
+    }
+}

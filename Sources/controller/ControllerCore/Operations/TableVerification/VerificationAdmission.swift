@@ -1,0 +1,34 @@
+import KVBase
+import ShardCore
+
+/// Checks a request to verify tables, and starts a `TableVerification`.
+enum VerificationAdmission {
+    /// Without a name, all tables are verified.
+    static func start(
+        of name: String?, _ request: RequestID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) throws(DatabaseError) {
+        try cluster.requireFormatVersion(.shardInspection, for: "table verifications")
+        if let running = cluster.operations.open.first(where: { $0.record.kind == .verifyTables }) {
+            throw cluster.isWorkedOn("the tables", running)
+        }
+        var scope = TableID.none...(cluster.tables.elements.map(\.id).max() ?? .none)
+        if let name {
+            guard let id = cluster.tables.id(named: name), cluster.tables.isActive(id) else {
+                throw DatabaseError(.tableNotFound, "there is no table named \(name.prefix(140))")
+            }
+            guard cluster.isVerifiable(id) else {
+                throw DatabaseError(
+                    .refused,
+                    "table \(name) is a quorum table, whose replicas may differ at any time; "
+                        + "anti-entropy compares and repairs them continuously")
+            }
+            scope = id...id
+        }
+        var record = OperationRecord(kind: .verifyTables, step: .verifying)
+        record.verification = VerificationRecord(tables: scope, named: name)
+        OperationStore.begin(
+            OperationChange(record: record), request: request,
+            "verifies " + (name.map { "table \($0)" } ?? "all tables"), &cluster, &outbox)
+    }
+}

@@ -1,0 +1,98 @@
+import KVBase
+import ShardCore
+
+/// Limits concurrent copies per group, disk, node and cluster. Other moves wait in their first step, and report
+/// why. Handovers copy nothing, so these limits ignore them.
+struct MoveLimits {
+    let cluster: ClusterRecords
+
+    /// Returns what the operation must wait for before it begins, or nil.
+    func obstacle(to record: OperationRecord, _ work: ShardWork) -> String? {
+        guard let owner = cluster.shards[work.shard] else {
+            return "there is no shard \(work.shard)"
+        }
+        guard cluster.serving(owner.group) != nil else {
+            return "group \(owner.group) has no serving leader"
+        }
+        guard work.moving != .none else { return nil }
+        if let former = cluster.formerShard(inTheWayOf: work) {
+            return
+                "group \(former.group) must first delete its former copy of shard \(former.shard)"
+        }
+        for group in [work.source, work.target] where cluster.serving(group) == nil {
+            if cluster.groups[group]?.record.state != .active {
+                return "group \(group) is being formed"
+            }
+            return "group \(group) has no serving leader"
+        }
+        if let rival = rivalHandover(of: record.id, work) {
+            return "group \(work.source) takes part in operation \(rival)"
+        }
+        guard !work.isHandover else { return nil }
+        let moving = cluster.operations.open.filter { status in
+            status.record.id != record.id && status.hasBegun
+                && status.record.work.map { $0.moving != .none && !$0.isHandover } == true
+        }
+        guard moving.count < cluster.runtime[.movesMax] else {
+            return
+                "\(moving.count) shards are already moving, at most \(cluster.runtime[.movesMax]) at a "
+                + "time"
+        }
+        for group in [work.source, work.target] {
+            let busy = moving.filter {
+                $0.record.work?.source == group || $0.record.work?.target == group
+            }
+            if busy.count >= cluster.settings.movesPerGroupMax, let first = busy.first {
+                return "group \(group) takes part in operation \(first.record.id)"
+            }
+        }
+        return busyDiskOrNode(for: work, beside: moving.compactMap(\.record.work))
+    }
+
+    /// A replica that installs a snapshot keeps the frozen records of only one shard for its neighbour. A handover
+    /// therefore excludes other changes of owner out of its source, from its fence until its release.
+    private func rivalHandover(of id: OperationID, _ work: ShardWork) -> OperationID? {
+        let unreleased = cluster.pendingDeletions.former.elements.first {
+            $0.record.group == work.source && $0.record.departure == .handedOver
+                && $0.record.operation != id
+        }
+        if let unreleased { return unreleased.record.operation }
+        return cluster.operations.open.first { other in
+            guard other.record.id != id, let theirs = other.record.work else { return false }
+            return theirs.source == work.source && theirs.moving != .none
+                && (work.isHandover || theirs.isHandover)
+                && [.splitting, .switching, .declining].contains(other.latestStep)
+        }?.record.id
+    }
+
+    /// Names a disk or node that has reached its limit of concurrent moves, if there is one.
+    private func busyDiskOrNode(for work: ShardWork, beside moving: [ShardWork]) -> String? {
+        let others = moving.map(placements)
+        for placement in placements(of: work) {
+            let onNode = others.count { $0.contains { $0.node == placement.node } }
+            let onDisk = others.count {
+                $0.contains { ($0.node, $0.disk) == (placement.node, placement.disk) }
+            }
+            if onDisk >= cluster.runtime[.movesPerDiskMax] {
+                return
+                    "\(cluster.name(placement.node)) takes part in \(plural(onDisk, "move")) on disk "
+                    + "\(placement.disk), at most \(cluster.runtime[.movesPerDiskMax]) at a time"
+            }
+            if onNode >= cluster.runtime[.movesPerNodeMax] {
+                return
+                    "\(cluster.name(placement.node)) takes part in \(plural(onNode, "move")), at most "
+                    + "\(cluster.runtime[.movesPerNodeMax]) at a time"
+            }
+        }
+        return nil
+    }
+
+    /// Returns the disks that a move reads from (that of the source's leader) and writes to.
+    private func placements(of work: ShardWork) -> [Placement] {
+        let reader = cluster.groups[work.source]?.record.placements.first {
+            $0.node == cluster.serving(work.source)
+        }
+        let writers = cluster.groups[work.target]?.record.placements ?? []
+        return (reader.map { [$0] } ?? []) + writers
+    }
+}

@@ -1,0 +1,49 @@
+import KVBase
+import ShardCore
+
+/// Changes settings at run time. A new value takes effect once it is stored.
+enum SettingChanges {
+    /// Stores a new value of a setting. The value `default` resets it.
+    static func configure(
+        _ name: String, _ value: String, _ request: RequestID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) throws(DatabaseError) {
+        let name = RuntimeSettingAliases.canonicalName(name)
+        let setting = try RuntimeSettings.setting(named: name)
+        let text = setting.isReset(by: value) ? nil : value
+        let before = cluster.configured.shown(setting)
+        try cluster.configured.set(setting, to: text)
+        var transaction = MetadataTransaction()
+        if let text {
+            let stored = Bytes(setting.portable(text).utf8)
+            transaction.changes.append(
+                .put(key: StoreKey.setting(name), value: stored, lease: .none))
+        } else {
+            transaction.changes.append(.delete(key: StoreKey.setting(name)))
+        }
+        let after = cluster.configured.shown(setting)
+        if after != before {
+            outbox.decide(
+                .settingChanged(name: name, from: before, to: after, isDefault: text == nil),
+                in: cluster)
+        }
+        outbox.store(transaction, then: .configured(cluster.configured, request))
+    }
+
+    static func didStore(
+        _ settings: RuntimeSettings, _ request: RequestID, _ cluster: inout ClusterRecords,
+        _ outbox: inout Outbox
+    ) {
+        let (bytes, copyRate) = (cluster.runtime[.splitBytes], cluster.copyRateLimit)
+        cluster.runtime = settings
+        if cluster.copyRateLimit != copyRate {
+            outbox.emit(.formatVersions)
+            // Earlier copies may have been held back by a limit that no longer applies.
+            if cluster.copyRateLimit ?? .max > copyRate ?? .max { cluster.operations.forgetRates() }
+        }
+        if cluster.runtime[.splitBytes] != bytes {
+            cluster.rules.largeShards.rescan(cluster.shards, bytesMax: cluster.runtime[.splitBytes])
+        }
+        outbox.respond(request, .success(.none))
+    }
+}

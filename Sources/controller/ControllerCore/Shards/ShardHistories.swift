@@ -1,0 +1,92 @@
+import KVBase
+import ShardCore
+
+/// Updates the `ShardHistory` of each shard that an operation has split, moved or merged.
+enum ShardHistories {
+    /// Adds the history of the affected shards to `transaction`, which ends their operation.
+    static func record(
+        _ record: OperationRecord, in transaction: inout MetadataTransaction,
+        _ cluster: inout ClusterRecords
+    ) {
+        // A mere proposal changed nothing.
+        guard record.isFinished, let work = record.work,
+            cluster.operations[record.id]?.record.step != .proposed
+        else { return }
+        let at = max(1, cluster.wallClock(cluster.now))
+        let isDone = record.step == .done
+        // Cancelled too late, it moved the neighbour and left it at that.
+        let isJoined = isDone && work.neighbour != .none && !record.isCancelled
+        let inherited = cluster.histories[work.shard]?.home ?? .none
+        // The transaction that ends a split may be the one that makes the upper shard.
+        if work.cut != nil, isDone || cluster.shards[work.upper] != nil {
+            let isAutomatic = record.isAutomatic && cluster.formatVersion >= .shardHistory
+            update(work.shard, in: &transaction, &cluster) { $0.cutAt = at }
+            update(
+                work.upper, madeNow: work.moving == .none ? work.upper : .none, in: &transaction,
+                &cluster
+            ) {
+                history in
+                history.isCut = true
+                history.isCutAutomatically = isAutomatic
+                history.cutAt = at
+                history.home = inherited
+            }
+        }
+        if work.moving != .none, cluster.shards[work.moving] != nil || isDone,
+            !(isJoined && work.moving == work.neighbour)
+        {
+            let hasMoved = isDone && !work.isReversed && cluster.formatVersion >= .shardHistory
+            update(work.moving, in: &transaction, &cluster) { history in
+                history.movedAt = at
+                guard hasMoved else { return }
+                let home = history.home == .none ? work.source : history.home
+                history.home = !record.isAutomatic || home == work.target ? .none : home
+            }
+            if hasMoved, !record.isAutomatic {
+                forgetHomes(leftBehindBy: work, in: &transaction, &cluster)
+            }
+        }
+        if isJoined {
+            update(work.shard, in: &transaction, &cluster) { $0.joinedAt = at }
+            forget(work.neighbour, in: &transaction, &cluster)
+        }
+    }
+
+    /// An operator moved a shard to the original group of shards that stay in its source. They must
+    /// not appear to have been separated from it by a rule.
+    private static func forgetHomes(
+        leftBehindBy work: ShardWork, in transaction: inout MetadataTransaction,
+        _ cluster: inout ClusterRecords
+    ) {
+        let related = Set(cluster.tables.colocated.memberIDs(with: work.table) + [work.table])
+        for history in cluster.histories.elements where history.home == work.target {
+            guard let shard = cluster.shards[history.shard], shard.group == work.source,
+                related.contains(shard.table)
+            else { continue }
+            update(shard.id, in: &transaction, &cluster) { $0.home = .none }
+        }
+    }
+
+    static func forget(
+        _ shard: ShardID, in transaction: inout MetadataTransaction, _ cluster: inout ClusterRecords
+    ) {
+        guard cluster.histories.remove(shard) != nil else { return }
+        cluster.rules.coldShards.historiesChanged()
+        transaction.changes.removeAll { $0.key == StoreKey.history(shard) }
+        transaction.changes.append(.delete(key: StoreKey.history(shard)))
+    }
+
+    private static func update(
+        _ shard: ShardID, madeNow made: ShardID = .none, in transaction: inout MetadataTransaction,
+        _ cluster: inout ClusterRecords, _ body: (inout ShardHistory) -> Void
+    ) {
+        // A table may have been dropped meanwhile: nothing is kept of shards that are gone.
+        guard cluster.shards[shard] != nil || shard == made else { return }
+        var history = cluster.histories[shard] ?? ShardHistory(shard)
+        body(&history)
+        cluster.histories.set(history, for: shard)
+        cluster.rules.coldShards.historiesChanged()
+        transaction.changes.removeAll { $0.key == StoreKey.history(shard) }
+        transaction.put(StoreKey.history(shard)) { history.encode(into: &$0) }
+    }
+}
