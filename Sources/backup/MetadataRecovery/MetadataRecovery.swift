@@ -369,7 +369,10 @@ public struct MetadataRecovery {
                             + "\(record.group.id), is unknown; it will be admitted when it "
                             + "connects")
                     nodes.set(
-                        Node(unknown: placement), for: placement.node)
+                        Node(
+                            id: placement.node, name: Node.placeholderName(placement.node),
+                            rpcAddress: "", adminAddress: "", zone: "", isSpare: false,
+                            diskCount: placement.disk + 1), for: placement.node)
                 }
                 nodes.update(placement.node) { $0.isSpare = false }
             }

@@ -23,7 +23,6 @@ import Testing
         change(&options)
         let simulation = ClusterSimulation(seed: 1, options)
         simulation.run(for: .seconds(4))
-        simulation.run(for: .seconds(30)) { simulation.controller?.formatVersion == .highest }
         try #require(simulation.controller?.formatVersion == .highest)
         simulation.operate(100, .configure(name: "repair.pause.max", value: "1m"))
         simulation.run(for: .milliseconds(100))
@@ -217,7 +216,7 @@ import Testing
         simulation.run(for: .seconds(44))
         #expect(replaced(simulation) == [] && simulation.controller?.repairDelays.count == 1)
         #expect(waits(simulation).map { $0.text.contains("one zone a majority") } == [true])
-        #expect(simulation.controller?.canReplace(in: GroupID(1)) == true)
+        #expect(simulation.controller?.records.canReplace(in: GroupID(1)) == true)
         simulation.run(for: .seconds(6))
         #expect(replaced(simulation) == [1])
     }

@@ -3,7 +3,6 @@
 // An idle node writes once a second and can miss a short stall of shared storage, so the absence of a report proves
 // nothing. A stall counts against a disk only if a peer completed a write while it lasted.
 
-import GrayFailures
 import KVBase
 import ShardCore
 
@@ -76,27 +75,5 @@ struct StallHistory: Sendable {
     /// Call after `record`. Busy disks may all stall now and then, each at its own time.
     func standsOut(peerCount: Int) -> Bool {
         judged.count(where: \.isIsolated) >= Self.isolatedMin + 2 * peerCount
-    }
-}
-
-extension Controller {
-    /// Records the disk's latest stall once it is due. Returns the symptom if that stall is one too many.
-    mutating func judgeStall(ofDisk index: Int, on node: NodeStatus, now: Instant) -> String? {
-        guard settings.detectsGrayFailures, index < node.delays.stalls.count,
-            let stall = node.delays.stalls[index].due
-        else { return nil }
-        let id = node.record.id
-        let peers = peers(of: node).compactMap { nodes[$0]?.delays }
-        let isIsolated =
-            peers.contains { $0.wasUnaffected(by: stall) }
-            && nodes.isOutlier(id, delay: stall.length, now: now)
-        var history = node.delays.stalls[index]
-        history.record(isIsolated: isIsolated, now: now)
-        nodes.update(id) { $0.delays.stalls[index] = history }
-        let counts = peers.map { UInt64($0.stalls.map { $0.count(now: now) }.max() ?? 0) }
-        let usual = Int(counts.upperMedian ?? 0)
-        guard isIsolated, history.standsOut(peerCount: usual) else { return nil }
-        return "its disk \(node.disks[index].path) stalled \(history.count(now: now)) times in "
-            + "\(RuntimeSetting.written(StallHistory.window)) (peer median: \(usual))"
     }
 }

@@ -307,6 +307,9 @@ public struct DurableState {
     public var quotas: [Quota] = []
     var routers: [(slot: UInt32, member: RouterMember)] = []
 
+    /// The state of an empty store.
+    init() {}
+
     /// Decodes all records. Throws `.newer` if a later release wrote them, and `.storageFailed`,
     /// naming the record, if one cannot be read.
     public init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {

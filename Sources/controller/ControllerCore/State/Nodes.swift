@@ -67,7 +67,7 @@ public struct NodeStatus: Sendable {
     var unsettledAt = Instant.origin
     /// The CPU and stall measurements from the node's latest load report. It is nil below format version 6.
     public internal(set) var vitals: NodeVitals?
-    /// Whether the node's wall clock is too far ahead of the controller's.
+    /// Whether the node's wall clock is too far ahead; see `LivenessMonitor.observeClocks`.
     var isClockAhead = false
     /// The groups that the node leads whose records have timestamps in the future.
     public internal(set) var datedAhead: [DatedAhead] = []
@@ -320,14 +320,5 @@ public struct Nodes: RecordOwner, Sendable {
 
     mutating func count(pledges change: Int, on id: NodeID) {
         update(id) { $0.pledges += change }
-    }
-}
-
-extension Node {
-    /// Creates a placeholder for a node that a metadata restore knows only from this placement.
-    public init(unknown placement: Placement) {
-        self.init(
-            id: placement.node, name: Controller.unknownNode(placement.node), rpcAddress: "",
-            adminAddress: "", zone: "", isSpare: false, diskCount: placement.disk + 1)
     }
 }

@@ -9,7 +9,7 @@ import Threads
 /// Long operations are polled: a command that waited on a host would hold that host's lock after
 /// the operator has interrupted the run.
 struct Membership {
-    /// Outlasts an election, the detection of a stopped daemon, and a new cluster's format upgrade.
+    /// Outlasts an election and the detection of a stopped daemon.
     private static let patience = Nanoseconds.seconds(30)
     private static let drainTime = Nanoseconds.seconds(86_400)
     private static let defaultWeight = 10
@@ -86,7 +86,7 @@ struct Membership {
         try check(nodes.map(\.name))
         // The groups of a dead node lack redundancy already.
         let ordered = nodes.filter { !$0.isLive } + nodes.filter(\.isLive)
-        var decommission = Decommission(self)
+        var decommission = LegacyDecommission(self)
         try decommission.run(ordered.map(\.name))
     }
 
@@ -106,7 +106,7 @@ struct Membership {
     func changeSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
         if isSpare {
             try checkDecommission([name])
-            var decommission = Decommission(self)
+            var decommission = LegacyDecommission(self)
             try decommission.drain(name)
         }
         try setSpare(name, to: isSpare)
