@@ -165,22 +165,23 @@ extension ClusterRecords {
     /// Returns every connected node, with a heartbeat rebuilt from its latest reports.
     fileprivate func members() -> [ClusterCopy.Member] {
         // For look-up only.
-        var told: [NodeID: (sizes: [ShardReport], loads: [ShardLoad], copies: [CopyReport])] = [:]
+        var reported: [NodeID: (sizes: [ShardReport], loads: [ShardLoad], copies: [CopyReport])] =
+            [:]
         func leader(of shard: ShardID) -> NodeID {
             shards[shard].flatMap { groups[$0.group]?.leader.node } ?? .none
         }
         for size in shards.reports.elements {
-            told[leader(of: size.shard), default: ([], [], [])].sizes.append(size)
+            reported[leader(of: size.shard), default: ([], [], [])].sizes.append(size)
         }
         for load in loads.shards.elements {
-            told[leader(of: load.shard), default: ([], [], [])].loads.append(load)
+            reported[leader(of: load.shard), default: ([], [], [])].loads.append(load)
         }
         for copy in shards.copies.elements {
-            told[leader(of: copy.shard), default: ([], [], [])].copies.append(copy)
+            reported[leader(of: copy.shard), default: ([], [], [])].copies.append(copy)
         }
         return nodes.elements.filter { $0.isLive && $0.hasReported }.map { node in
             let id = node.record.id
-            let own = told[id] ?? ([], [], [])
+            let own = reported[id] ?? ([], [], [])
             let led = node.groups.filter { groups[$0]?.leader.node == id }
             let transactional = own.loads.compactMap { shards[$0.shard]?.table }.filter {
                 loads.transactionalTables.contains($0, now: now)

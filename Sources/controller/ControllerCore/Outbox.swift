@@ -140,11 +140,9 @@ struct Outbox: Sendable {
         issue(fenced, then: continuation)
     }
 
-    /// Stores a single change that nothing waits for.
-    mutating func store(_ change: MetadataChange) {
-        var transaction = MetadataTransaction()
-        transaction.changes = [change]
-        store(transaction, then: .nothing)
+    /// Stores a transaction of a single change.
+    mutating func store(_ change: MetadataChange, then continuation: Continuation = .nothing) {
+        store(MetadataTransaction(changes: [change]), then: continuation)
     }
 
     private mutating func issue(_ transaction: MetadataTransaction, then continuation: Continuation)
@@ -256,7 +254,7 @@ struct Outbox: Sendable {
     /// Stops waiting for the outcome of the command. The id 0 stands for no command.
     mutating func forget(_ command: UInt64) { targets[command] = nil }
 
-    // MARK: Nominations, the map, answers
+    // MARK: Nominations, the map and responses
 
     mutating func nominate(_ group: GroupID, _ nomination: Nomination) {
         nominations.append((group, nomination))

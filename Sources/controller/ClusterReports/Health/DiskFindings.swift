@@ -49,7 +49,7 @@ extension ClusterViews {
                                     + forecast(.init(node: node.record.id, index: index))),
                         advice: node.replicas == 0
                             ? "free space there: it holds no replicas"
-                            : node.groups.contains(where: controller.canReplace)
+                            : node.groups.contains(where: controller.records.canReplace)
                                 ? "free space there, or: "
                                     + Shell.kvctl("node drain", node.record.name)
                                 : "free space there, or add a node: no other node can take its replicas",

@@ -172,10 +172,10 @@ extension ClusterViews {
                 "it is running and responds to the leaders of its groups: check the network between it "
                 + "and the controllers"
         }
-        guard node.groups.contains(where: controller.hasLiveMajority) else {
+        guard node.groups.contains(where: controller.records.hasLiveMajority) else {
             return "\(start); its replicas cannot be replaced while their groups have no quorum"
         }
-        return node.groups.contains(where: controller.canReplace)
+        return node.groups.contains(where: controller.records.canReplace)
             ? "\(start), or: " + Shell.kvctl("replace", name)
             : "\(start): no other node can take its replicas, see: "
                 + Shell.kvctl("cluster why node", name)
@@ -196,7 +196,7 @@ extension ClusterViews {
         let other =
             node.replicas == 0
             ? removal(of: node)
-            : node.groups.contains(where: controller.canReplace)
+            : node.groups.contains(where: controller.records.canReplace)
                 ? Shell.kvctl("replace", name)
                 : "add a node, no other node can take its replicas"
         return

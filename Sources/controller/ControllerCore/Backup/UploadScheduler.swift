@@ -204,7 +204,7 @@ enum UploadScheduler {
         let now = cluster.now
         var present: Set<GroupID> = []
         var changed: Set<NodeID> = []
-        var isSomebodyAway = false
+        var isAnyAway = false
         for group in cluster.groups.elements
         where group.record.state == .active && !group.record.isRaftGroup {
             for placement in group.stored.members {
@@ -219,7 +219,7 @@ enum UploadScheduler {
                     changed.insert(placement.node)
                 }
                 let isAway = isStreamAway(id, on: placement.node, cluster)
-                if isAway { isSomebodyAway = true }
+                if isAway { isAnyAway = true }
                 cluster.dataBackup.update(id) { backup in
                     // Reports from before its absence are outdated.
                     if backup.isAway, !isAway {
@@ -230,7 +230,7 @@ enum UploadScheduler {
                 }
             }
         }
-        let lacking = isSomebodyAway ? cluster.groupsLackingStreams : []
+        let lacking = isAnyAway ? cluster.groupsLackingStreams : []
         for backup in cluster.dataBackup.elements where backup.group.isStream {
             guard present.contains(backup.group) else {
                 cluster.dataBackup.forget(backup.group)
@@ -249,7 +249,7 @@ enum UploadScheduler {
             let backup = cluster.dataBackup[stream]
         else { return true }
         // Its node may have returned without that disk, and then never reports the replica.
-        let told = backup.replica?.at ?? backup.since
-        return backup.replica?.isActive == false || node.lastHeard > told + DataBackup.lagMax
+        let reportedAt = backup.replica?.at ?? backup.since
+        return backup.replica?.isActive == false || node.lastHeard > reportedAt + DataBackup.lagMax
     }
 }

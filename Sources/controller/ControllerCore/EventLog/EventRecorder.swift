@@ -60,10 +60,10 @@ struct EventRecorder: Sendable {
                 outbox.decide(
                     event.text(at: cluster.formatVersion), event: event, kind: kind, links: links,
                     in: cluster)
-            case .over(let event, let links, let told):
+            case .over(let event, let links, let cause):
                 outbox.decide(
                     "resolved: \(event.text(at: cluster.formatVersion))", event: .plain(.resolved),
-                    kind: .relief, cause: told, links: links, in: cluster)
+                    kind: .relief, cause: cause, links: links, in: cluster)
             }
         }
     }

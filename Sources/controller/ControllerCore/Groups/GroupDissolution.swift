@@ -42,9 +42,7 @@ enum GroupDissolution {
             RetiredReplica(
                 group: id, replica: placement.replica, node: placement.node, reason: reason)
         }
-        for replica in replicas {
-            transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
-        }
+        for replica in replicas { transaction.put(replica) }
         cluster.groups.remove(id)
         cluster.loads.forget(id)
         cluster.leaderTransfers.forget(id)

@@ -93,8 +93,7 @@ struct GrayFailureDetector: Sendable {
                 event: .plain(.nodeDegraded), nodes: [id], in: cluster)
             return true
         } else if isDegraded == nil, let wasDegraded {
-            cluster.nodes.update(id) { $0.unsettledAt = now }
-            cluster.nodes.update(id) { $0.recoveredAt = now }
+            cluster.nodes.update(id) { ($0.unsettledAt, $0.recoveredAt) = (now, now) }
             // Cancel nominations that were meant to replace a leader here, which has stayed.
             for group in node.groups where cluster.groups[group]?.leader.node == id {
                 LeaderElection.endAttempt(group, &cluster, &outbox)

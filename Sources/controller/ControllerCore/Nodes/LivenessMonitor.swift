@@ -67,8 +67,7 @@ struct LivenessMonitor: Sendable {
         guard outbox.isActive, let id = cluster.nodes.id(on: connection) else { return }
         GrayFailureDetector.excuse([id], &cluster)
         let time = cluster.timerReading
-        guard let change = cluster.cleanStops.start(id, at: time) else { return }
-        outbox.store(change)
+        if let change = cluster.cleanStops.start(id, at: time) { outbox.store(change) }
     }
 
     func connectionClosed(
@@ -91,24 +90,17 @@ struct LivenessMonitor: Sendable {
         guard outbox.isActive, let node = cluster.nodes[id], cluster.nodes.id(on: reporter) != id
         else { return }
         NodeAddresses.recordUnreached(id, by: reporter, &cluster)
-        guard node.health == .up else {
+        guard node.health == .up || node.connection == nil else { return }
+        let reporters = node.reporters + (node.reporters.contains(reporter) ? [] : [reporter])
+        cluster.nodes.update(id) { $0.reporters = reporters }
+        if node.health != .up {
             // For a node that never reconnected to this controller, this shows that it will not.
-            if node.connection == nil {
-                cluster.nodes.update(id) { node in
-                    if !node.reporters.contains(reporter) { node.reporters.append(reporter) }
-                }
-                for group in node.groups where cluster.groups[group]?.hasLeader == false {
-                    GroupSupervisor.supervise(group, &cluster, &outbox)
-                }
+            for group in node.groups where cluster.groups[group]?.hasLeader == false {
+                GroupSupervisor.supervise(group, &cluster, &outbox)
             }
-            return
-        }
-        var reporters: [UInt64] = []
-        cluster.nodes.update(id) { node in
-            if !node.reporters.contains(reporter) { node.reporters.append(reporter) }
-            reporters = node.reporters.map(\.number)
-        }
-        if reporters.count >= 2 || cluster.now - node.lastHeard > cluster.settings.heartbeatDue {
+        } else if reporters.count >= 2
+            || cluster.now - node.lastHeard > cluster.settings.heartbeatDue
+        {
             let who = reporters.count == 1 ? "a peer finds" : "\(reporters.count) peers find"
             suspect(id, because: "\(who) it unreachable", &cluster, &outbox)
         }
@@ -139,8 +131,8 @@ struct LivenessMonitor: Sendable {
                 cluster.nodes.update(id) { node in
                     node.health = .down
                     node.downSince = now
+                    node.unsettledAt = now
                 }
-                cluster.nodes.update(id) { $0.unsettledAt = now }
                 outbox.decide(
                     .nodeDown(node: node.record.name, silenceMs: silence.count / 1_000_000),
                     kind: .daemon, nodes: [id], in: cluster)
@@ -163,8 +155,8 @@ struct LivenessMonitor: Sendable {
         cluster.nodes.update(id) { node in
             node.health = .suspect
             node.reporters = []
+            node.unsettledAt = now
         }
-        cluster.nodes.update(id) { $0.unsettledAt = now }
         outbox.decide(
             .nodeSuspect(node: node.record.name, reason: reason), kind: .daemon, nodes: [id],
             groups: node.groups.filter { cluster.groups[$0]?.leader.node == id }, in: cluster)

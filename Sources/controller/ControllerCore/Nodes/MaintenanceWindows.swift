@@ -82,7 +82,7 @@ struct MaintenanceWindows: Sendable {
         outbox.store(transaction, then: .nothing)
     }
 
-    // MARK: What is left
+    // MARK: The remaining time
 
     /// Stores the ends as wall-clock times, which the first release reads, with a clock checkpoint.
     private mutating func putEndTimes(
@@ -122,13 +122,12 @@ struct MaintenanceWindows: Sendable {
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
         let id = node.record.id
-        var transaction = MetadataTransaction()
-        transaction.changes.append(.delete(key: StoreKey.maintenance(id)))
         outbox.decide(
             .maintenanceEnded(node: node.record.name, reason: reason), nodes: [id], in: cluster)
         // Any later decision is stored after this one.
         cluster.nodes.update(id) { $0.maintenanceEnd = nil }
-        outbox.store(transaction, then: .nodeChanged(.maintenance, request))
+        outbox.store(
+            .delete(key: StoreKey.maintenance(id)), then: .nodeChanged(.maintenance, request))
     }
 
     /// Checks that the group stays available without the node: it needs a majority of up-to-date
@@ -139,14 +138,16 @@ struct MaintenanceWindows: Sendable {
         guard let group = cluster.groups[id] else { return }
         let placements = group.record.placements
         let others = placements.indices.filter { placements[$0].node != node }
-        let ways = others.compactMap { remedy(for: $0, in: group, unreached: unreached, cluster) }
-        guard others.count - ways.count < cluster.replicasNeeded(by: group) else { return }
+        let remedies = others.compactMap {
+            remedy(for: $0, in: group, unreached: unreached, cluster)
+        }
+        guard others.count - remedies.count < cluster.replicasNeeded(by: group) else { return }
         throw DatabaseError(
             .refused,
-            "group \(id) would have \(others.count - ways.count) of \(placements.count) replicas left; "
-                + (ways.isEmpty
+            "group \(id) would have \(others.count - remedies.count) of \(placements.count) replicas left; "
+                + (remedies.isEmpty
                     ? "drain the node instead: " + Shell.kvctl("node drain", cluster.name(node))
-                    : "first " + ways.joined(separator: " and ")))
+                    : "first " + remedies.joined(separator: " and ")))
     }
 
     /// Returns what must happen before the replica can support its group, or nil if it already can.

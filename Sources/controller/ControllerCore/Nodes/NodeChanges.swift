@@ -6,8 +6,8 @@ enum NodeChange: Sendable {
     case weight(NodeID, UInt8)
     /// The node's new record. A node that enters the spare pool is no longer held.
     case pool(Node)
-    /// `isSentAway` means that the removal also revoked the node's certificates.
-    case removed(NodeID, isSentAway: Bool)
+    /// `isRevoked` means that the removal also revoked the node's certificates.
+    case removed(NodeID, isRevoked: Bool)
     /// The start or end of a maintenance. Both take effect as soon as they are decided.
     case maintenance
     case probationEnded
@@ -134,14 +134,11 @@ enum NodeChanges {
         }
         let id = node.record.id
         let last = cluster.operations.elements.last { $0.empties(id) }
-        var transaction = MetadataTransaction()
-        transaction.changes.append(.delete(key: StoreKey.held(id)))
         outbox.decide(
             "\(name) may hold replicas again: \(OperationRecord.operatorReason)",
             event: .plain(.nodeUndrained), nodes: [id], in: cluster)
         outbox.store(
-            transaction,
-            then: .released(id, request, last?.record.id ?? .none))
+            .delete(key: StoreKey.held(id)), then: .released(id, request, last?.record.id ?? .none))
     }
 
     static func didStore(
@@ -155,12 +152,12 @@ enum NodeChanges {
             if record.isSpare { cluster.nodes.update(record.id) { $0.isHeld = false } }
             outbox.publish(.node(record))
         case .maintenance, .probationEnded: break
-        case .removed(let id, let isSentAway):
+        case .removed(let id, let isRevoked):
             if let connection = cluster.nodes.remove(id)?.connection {
                 outbox.emit(
                     .reject(connection, DatabaseError(.fenced, "node \(id) was removed")))
             }
-            if isSentAway { authority.didStore(cluster, &outbox) }
+            if isRevoked { authority.didStore(cluster, &outbox) }
             for replica in cluster.pendingDeletions.retired(on: id) {
                 cluster.pendingDeletions.remove(replica.replica)
             }
@@ -170,25 +167,25 @@ enum NodeChanges {
         if let request { outbox.respond(request, .success(.none)) }
     }
 
-    static func checkEmpty(_ node: NodeStatus, _ wish: String, _ cluster: ClusterRecords)
+    static func checkEmpty(_ node: NodeStatus, _ action: String, _ cluster: ClusterRecords)
         throws(DatabaseError)
     {
         let name = node.record.name
         guard node.groups.isEmpty else {
-            let way =
+            let remedy =
                 node.isLive
                 ? Shell.kvctl("node drain", name)
                 : "\(Shell.kvctl("replace", name)), or start it and drain it"
             throw DatabaseError(
                 .refused,
-                "\(name) holds \(plural(node.groups.count, "replica")) and cannot \(wish); first: \(way)"
+                "\(name) holds \(plural(node.groups.count, "replica")) and cannot \(action); first: \(remedy)"
             )
         }
         let id = node.record.id
         guard !cluster.hasHintReplica(id) else {
             throw DatabaseError(
                 .refused,
-                "\(name) holds hints for other nodes and cannot \(wish); first: "
+                "\(name) holds hints for other nodes and cannot \(action); first: "
                     + Shell.kvctl("node drain", name)
             )
         }

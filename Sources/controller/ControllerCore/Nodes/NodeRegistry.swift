@@ -88,8 +88,7 @@ struct NodeRegistry: Sendable {
     /// Deletes the record of a pending admission. Call at a node's first heartbeat, which shows that it has stored
     /// its ID.
     mutating func confirmAdmission(of id: NodeID, _ outbox: inout Outbox) {
-        guard let change = pendingAdmissions.remove(id) else { return }
-        outbox.store(change)
+        if let change = pendingAdmissions.remove(id) { outbox.store(change) }
     }
 
     // MARK: Helpers
@@ -110,9 +109,7 @@ struct NodeRegistry: Sendable {
         let isRestart = before.incarnation != admission.incarnation
         if isRestart { LivenessMonitor.processRestarted(id, &grayFailures, &cluster, &outbox) }
         cluster.nodes.connect(admission, now: cluster.now)
-        if let change = cluster.cleanStops.remove(id) {
-            outbox.store(change)
-        }
+        if let change = cluster.cleanStops.remove(id) { outbox.store(change) }
         outbox.emit(
             .admit(
                 admission.connection,
@@ -360,8 +357,8 @@ struct NodeRegistry: Sendable {
             $0.record.id != id && !$0.isBeingRemoved && $0.configuredName == node.configuredName
                 && (!$0.wasWiped || holdsData($0, cluster))
         }
-        let voided = namesake == nil ? authority.revoke(node: node.configuredName, cluster) : []
-        transaction.changes += voided
+        let revocation = namesake == nil ? authority.revoke(node: node.configuredName, cluster) : []
+        transaction.changes += revocation
         cluster.nodes.update(id) {
             ($0.isHeld, $0.maintenanceEnd, $0.isBeingRemoved) = (true, nil, true)
         }
@@ -373,7 +370,7 @@ struct NodeRegistry: Sendable {
                     : "; not deleted from its disks: \(plural(left.count, "replaced replica"))"),
             nodes: [id], in: cluster)
         outbox.store(
-            transaction, then: .nodeChanged(.removed(id, isSentAway: !voided.isEmpty), request))
+            transaction, then: .nodeChanged(.removed(id, isRevoked: !revocation.isEmpty), request))
     }
 }
 

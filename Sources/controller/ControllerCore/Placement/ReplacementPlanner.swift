@@ -88,11 +88,7 @@ public struct ReplacementPlanner {
             guard seen < count else { return (replicas, end) }
             (seen, end) = (seen + 1, id)
             replicas += group.record.placements.count { old in
-                if case .failure = choose(id, replacing: old, .standIn, in: placer) {
-                    true
-                } else {
-                    false
-                }
+                (try? choose(id, replacing: old, .standIn, in: placer).get()) == nil
             }
         }
         return (replicas, .none)

@@ -209,13 +209,7 @@ public struct ShardOperationPlanner {
     // MARK: Move
 
     public func plan(
-        moveOf id: ShardID, to target: MoveTarget, now: Instant
-    ) throws(DatabaseError) -> ShardPlan {
-        try plan(moveOf: id, to: target, forcesCopy: false, now: now)
-    }
-
-    public func plan(
-        moveOf id: ShardID, to target: MoveTarget, forcesCopy: Bool, now: Instant
+        moveOf id: ShardID, to target: MoveTarget, forcesCopy: Bool = false, now: Instant
     ) throws(DatabaseError) -> ShardPlan {
         let shard = try cluster.find(shard: id)
         let table = try activeTable(of: shard)
@@ -245,11 +239,8 @@ public struct ShardOperationPlanner {
     // MARK: Merge
 
     /// Plans the merge of the shard with its right neighbour.
-    public func plan(mergeOf id: ShardID, now: Instant) throws(DatabaseError) -> ShardPlan {
-        try plan(mergeOf: id, forcesCopy: false, now: now)
-    }
-
-    public func plan(mergeOf id: ShardID, forcesCopy: Bool, now: Instant) throws(DatabaseError)
+    public func plan(mergeOf id: ShardID, forcesCopy: Bool = false, now: Instant)
+        throws(DatabaseError)
         -> ShardPlan
     {
         let shard = try cluster.find(shard: id)

@@ -38,9 +38,7 @@ enum HintReplicaChanges {
                 group: id, replica: placement.replica, node: placement.node,
                 reason: "group \(id) no longer needs this hint store")
         }
-        if let retired {
-            transaction.put(StoreKey.retired(retired.replica)) { retired.encode(into: &$0) }
-        }
+        if let retired { transaction.put(retired) }
         if let reason, let placement = old ?? next.others.last {
             outbox.decide(
                 "\(cluster.name(placement.node)) \(reason) in group \(id)",

@@ -11,7 +11,7 @@ enum OwnerNotifier {
 
     static func sendDueCommands(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         // For look-up only.
-        var underWay: [NodeID: Int] = [:]
+        var inFlight: [NodeID: Int] = [:]
         for id in cluster.owners.restless.elements {
             guard let status = cluster.owners[id], let shard = cluster.shards[id],
                 let table = cluster.tables[shard.table], let policy = table.quorum
@@ -39,16 +39,16 @@ enum OwnerNotifier {
             }
             // Routers learn of a placement when its replicas do, and those all at once.
             let isNew = !status.isShown && !status.isDropped
-            if isNew, there.contains(where: { underWay[$0.node, default: 0] >= commandsMax }) {
+            if isNew, there.contains(where: { inFlight[$0.node, default: 0] >= commandsMax }) {
                 continue
             }
             for (member, node) in there {
-                if member.command != 0 { underWay[node, default: 0] += 1 }
+                if member.command != 0 { inFlight[node, default: 0] += 1 }
                 guard cluster.now >= member.sendAgainAt,
-                    member.command != 0 || underWay[node, default: 0] < commandsMax
+                    member.command != 0 || inFlight[node, default: 0] < commandsMax
                 else { continue }
                 if member.command == 0 {
-                    underWay[node, default: 0] += 1
+                    inFlight[node, default: 0] += 1
                 } else {
                     outbox.forget(member.command)
                 }

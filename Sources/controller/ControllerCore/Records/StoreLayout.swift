@@ -511,5 +511,8 @@ extension MetadataTransaction {
     mutating func put(_ owners: OwnerRecord) {
         put(StoreKey.owners(owners.shard)) { owners.encode(into: &$0) }
     }
+    mutating func put(_ retired: RetiredReplica) {
+        put(StoreKey.retired(retired.replica)) { retired.encode(into: &$0) }
+    }
     mutating func put(_ ids: IDAllocators) { put(StoreKey.ids) { ids.encode(into: &$0) } }
 }

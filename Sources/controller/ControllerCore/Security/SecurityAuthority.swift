@@ -106,8 +106,7 @@ struct SecurityAuthority: Sendable {
 
     private mutating func advance(_ cluster: ClusterRecords, _ outbox: inout Outbox) {
         guard outbox.isActive, storing.isEmpty, !waiting.isEmpty else { return }
-        let taken = waiting
-        waiting = []
+        let taken = exchange(&waiting, with: [])
         var next = security
         var responses: [Outcome] = []
         for (request, work) in taken {
@@ -123,8 +122,7 @@ struct SecurityAuthority: Sendable {
                 }
             }
         }
-        var transaction = MetadataTransaction()
-        transaction.changes = next.takeChanges()
+        let transaction = MetadataTransaction(changes: next.takeChanges())
         guard !transaction.changes.isEmpty else { return respond(responses, &outbox) }
         storing.append((next, responses))
         outbox.store(transaction, then: .security)

@@ -13,21 +13,17 @@ enum SettingChanges {
         let text = setting.isReset(by: value) ? nil : value
         let before = cluster.configured.shown(setting)
         try cluster.configured.set(setting, to: text)
-        var transaction = MetadataTransaction()
-        if let text {
-            let stored = Bytes(setting.portable(text).utf8)
-            transaction.changes.append(
-                .put(key: StoreKey.setting(name), value: stored, lease: .none))
-        } else {
-            transaction.changes.append(.delete(key: StoreKey.setting(name)))
-        }
+        let key = StoreKey.setting(name)
+        let change: MetadataChange =
+            text.map { .put(key: key, value: Bytes(setting.portable($0).utf8), lease: .none) }
+            ?? .delete(key: key)
         let after = cluster.configured.shown(setting)
         if after != before {
             outbox.decide(
                 .settingChanged(name: name, from: before, to: after, isDefault: text == nil),
                 in: cluster)
         }
-        outbox.store(transaction, then: .configured(cluster.configured, request))
+        outbox.store(change, then: .configured(cluster.configured, request))
     }
 
     static func didStore(

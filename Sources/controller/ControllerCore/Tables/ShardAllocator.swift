@@ -9,14 +9,14 @@ enum ShardAllocator {
     /// other is available and it has not been given up. A quorum group is skipped while an owner is
     /// missing or being replaced, since all its shards change together.
     static func eligibleGroups(of kind: GroupKind, _ cluster: ClusterRecords) -> [GroupID] {
-        let hoped = cluster.groups.ids(of: kind).filter { id in
+        let usable = cluster.groups.ids(of: kind).filter { id in
             !cluster.isGivenUp(id)
                 && (kind.isRaftGroup
                     || cluster.operations.working(on: id) == nil
                         && cluster.groups[id]?.lacking ?? 0 == 0)
         }
-        let able = hoped.filter { !cluster.hasLostMajority($0) }
-        return able.isEmpty ? hoped : able
+        let available = usable.filter { !cluster.hasLostMajority($0) }
+        return available.isEmpty ? usable : available
     }
 
     /// Creates the shards of a new table, spread over the groups, and counts them in those groups.
@@ -28,8 +28,8 @@ enum ShardAllocator {
         let small = eligible.filter {
             table.quorum != nil || cluster.capacity(of: $0)?.isLarge != true
         }
-        let roomy = small.filter { table.quorum != nil || cluster.space.headroom(in: $0) > 0 }
-        let eligible = [roomy, small].first { !$0.isEmpty } ?? eligible
+        let withSpace = small.filter { table.quorum != nil || cluster.space.headroom(in: $0) > 0 }
+        let eligible = [withSpace, small].first { !$0.isEmpty } ?? eligible
         let assignment: [GroupID]
         switch table.partitioning {
         case .range:

@@ -116,23 +116,23 @@ enum TableProcedureRunner {
         guard commands.indices.contains(where: { commands[$0].sendAgainAt <= now }) else { return }
         // Both for look-up only.
         var leaders: [GroupID: NodeID] = [:]
-        var underWay: [GroupID: Int] = [:]
+        var inFlight: [GroupID: Int] = [:]
         for pending in procedure.pending {
             let group = pending.shard.group
             if leaders[group] == nil {
                 let leader = cluster.groups[group]?.leader.node ?? .none
                 leaders[group] = cluster.nodes[leader]?.isLive == true ? leader : NodeID.none
             }
-            if isUnderWay(pending, leader: leaders[group], now: now) {
-                underWay[group, default: 0] += 1
+            if isInFlight(pending, leader: leaders[group], now: now) {
+                inFlight[group, default: 0] += 1
             }
         }
         for (index, pending) in procedure.pending.enumerated() where pending.sendAgainAt <= now {
             let groupID = pending.shard.group
             guard let leader = leaders[groupID], leader != .none,
-                underWay[groupID, default: 0] < cluster.settings.shardCommandsMax
+                inFlight[groupID, default: 0] < cluster.settings.shardCommandsMax
             else { continue }
-            underWay[groupID, default: 0] += 1
+            inFlight[groupID, default: 0] += 1
             if pending.command != 0 { outbox.forget(pending.command) }
             let sent = outbox.command(
                 leader,
@@ -210,7 +210,7 @@ enum TableProcedureRunner {
     }
 
     /// Whether the command was sent to the current leader and is not overdue yet.
-    private static func isUnderWay(
+    private static func isInFlight(
         _ pending: TableProcedure.Pending, leader: NodeID?, now: Instant
     ) -> Bool {
         pending.command != 0 && pending.sendAgainAt > now && leader == pending.sentTo
@@ -275,15 +275,15 @@ enum TableProcedureRunner {
         guard !procedure.names.isEmpty, cluster.tables.id(named: Table.keyspace) != nil else {
             return finish(procedure, &cluster, &outbox)
         }
-        var underWay = procedure.names.count { $0.command != 0 && $0.sendAgainAt > now }
-        guard underWay < cluster.settings.shardCommandsMax else { return }
+        var inFlight = procedure.names.count { $0.command != 0 && $0.sendAgainAt > now }
+        guard inFlight < cluster.settings.shardCommandsMax else { return }
         let homes = NameClaims.homes(cluster)
         for (index, pending) in procedure.names.enumerated() where pending.sendAgainAt <= now {
-            guard underWay < cluster.settings.shardCommandsMax else { return }
+            guard inFlight < cluster.settings.shardCommandsMax else { return }
             guard let home = homes.first(where: { $0.holds(name: pending.name) }),
                 let leader = cluster.serving(home.group)
             else { continue }
-            underWay += 1
+            inFlight += 1
             if pending.command != 0 { outbox.forget(pending.command) }
             // Only the group's log knows whether the hash is still there, or already converted.
             let action: RecordUpdate.Action =

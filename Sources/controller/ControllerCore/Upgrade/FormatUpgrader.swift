@@ -20,12 +20,12 @@ struct FormatUpgrader: Sendable {
     /// How many milliseconds the stored start of the waiting period lies after this controller first saw it. A
     /// predecessor whose clock was ahead would otherwise delay the upgrade by its error, which has no bound.
     private func waitLead(_ cluster: ClusterRecords) -> UInt64 {
-        guard let seen = waitSeen, seen.since == cluster.formatUpgrade.since, let look = lastCheck
+        guard let seen = waitSeen, seen.since == cluster.formatUpgrade.since, let check = lastCheck
         else {
             return 0
         }
-        let watched = (look.at - seen.at).count / 1_000_000
-        return seen.since - min(seen.since, look.clock - min(look.clock, watched))
+        let watched = (check.at - seen.at).count / 1_000_000
+        return seen.since - min(seen.since, check.clock - min(check.clock, watched))
     }
 
     /// Stores the next step of the upgrade, if the daemons and the waiting period allow one.
@@ -78,10 +78,9 @@ struct FormatUpgrader: Sendable {
         if let text = describe(next, cluster) {
             outbox.decide(text, event: .plain(.upgradeProgress), in: cluster)
         }
-        var transaction = MetadataTransaction()
-        transaction.changes = cluster.formatUpgrade.changes(
+        let changes = cluster.formatUpgrade.changes(
             to: next, version: cluster.settings.version)
-        outbox.store(transaction, then: .formatUpgrade(next, request))
+        outbox.store(MetadataTransaction(changes: changes), then: .formatUpgrade(next, request))
     }
 
     mutating func didStore(
@@ -96,21 +95,21 @@ struct FormatUpgrader: Sendable {
 
     /// Describes the change for the decision log.
     private func describe(_ next: FormatUpgrade, _ cluster: ClusterRecords) -> String? {
-        let level = (cluster.formatUpgrade.target ?? next.formatVersion).rawValue
+        let version = (cluster.formatUpgrade.target ?? next.formatVersion).rawValue
         if next.formatVersion != cluster.formatUpgrade.formatVersion {
             return
                 "format version \(next.formatVersion.rawValue) is finalized: every daemon supports it"
         }
         if next.closing != nil {
             return
-                "format version \(level) is being finalized: older daemons are no longer admitted"
+                "format version \(version) is being finalized: older daemons are no longer admitted"
         }
         if cluster.formatUpgrade.closing != nil {
-            return "format version \(level) is not finalized: the upgrade is on hold"
+            return "format version \(version) is not finalized: the upgrade is on hold"
         }
-        if next.since != nil { return "every daemon supports format version \(level)" }
+        if next.since != nil { return "every daemon supports format version \(version)" }
         guard !cluster.isUpgradeHeld else { return nil }
-        return "not every daemon supports format version \(level)"
+        return "not every daemon supports format version \(version)"
             + (cluster.formatUpgrade.since == nil ? "" : " any more")
     }
 }

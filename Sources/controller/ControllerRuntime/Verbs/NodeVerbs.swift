@@ -63,7 +63,8 @@ struct NodeVerbs {
 
     func checkDecommission(_ call: APICall<API.CheckDecommission>) throws(DatabaseError) {
         let views = try context.views()
-        let plan = try DecommissionPlan(call.request.nodes, in: views.controller, now: views.now)
+        let plan = try DecommissionPlan(
+            call.request.nodes, in: views.controller.records, now: views.now)
         let moves = plan.moves.map {
             DecommissionView.Move(
                 group: $0.group.rawValue, from: views.nodeName($0.old.node),

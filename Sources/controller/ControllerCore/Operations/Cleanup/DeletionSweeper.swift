@@ -51,12 +51,10 @@ enum DeletionSweeper {
                 shard: shard, in: cluster)
         case .forget(let text):
             cluster.pendingDeletions.remove(id)
-            var transaction = MetadataTransaction()
-            transaction.changes.append(.delete(key: StoreKey.former(id)))
             outbox.decide(
                 text, event: .plain(.retainedCopy), group: record.group, operation: id,
                 shard: record.shard, in: cluster)
-            outbox.store(transaction, then: .nothing)
+            outbox.store(.delete(key: StoreKey.former(id)))
             for waiting in cluster.operations.open
             where [.forming, .merging].contains(waiting.record.step) {
                 cluster.operations.wake(waiting.record.id)
@@ -114,8 +112,7 @@ enum DeletionSweeper {
         var transaction = MetadataTransaction()
         for index in replicas.indices {
             replicas[index].end = nil
-            let replica = replicas[index]
-            transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
+            transaction.put(replicas[index])
         }
         outbox.decide(
             "the old replicas retained from the quorum recovery of group \(id) may be deleted: "
@@ -130,11 +127,9 @@ enum DeletionSweeper {
     ) {
         guard error == nil, let replica = cluster.pendingDeletions.remove(id) else { return }
         cluster.rules.observe(.replicaDeleted(replica.group), now: cluster.now)
-        var transaction = MetadataTransaction()
-        transaction.changes.append(.delete(key: StoreKey.retired(id)))
         outbox.decide(
             "\(cluster.name(replica.node)) has deleted its retired replica \(id) of group \(replica.group)",
             event: .plain(.retainedCopy), nodes: [replica.node], group: replica.group, in: cluster)
-        outbox.store(transaction, then: .nothing)
+        outbox.store(.delete(key: StoreKey.retired(id)))
     }
 }

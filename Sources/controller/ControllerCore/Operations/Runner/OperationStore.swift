@@ -21,12 +21,9 @@ enum OperationStore {
         let cause =
             reason == OperationRecord.operatorReason || change.record.parent != .none
             ? " (\(reason))" : ", because \(reason)"
-        outbox.decide(
-            "operation \(change.record.id) \(decision)\(cause)",
-            event: .plain(change.record.step == .proposed ? .operationProposed : .operationStarted),
-            nodes: [change.record.old.node, change.record.new.node].filter { $0 != .none },
-            group: change.record.group, operation: change.record.id,
-            shard: change.record.work?.shard ?? .none, in: cluster)
+        let event: ClusterEvent.Plain =
+            change.record.step == .proposed ? .operationProposed : .operationStarted
+        log(decision + cause, .plain(event), about: change.record, cluster, &outbox)
         save(change, &cluster, &outbox)
     }
 
@@ -61,11 +58,9 @@ enum OperationStore {
         }
         change.write(into: &transaction)
         if change.record.isFinished {
-            for old in cluster.operations.removeOldest(
-                cluster: cluster.clusterID, wallClock: cluster.wallClock(cluster.now))
-            {
-                transaction.changes.append(.delete(key: StoreKey.operation(old)))
-            }
+            let old = cluster.operations.removeOldest(
+                cluster: cluster.clusterID, wallClock: change.record.changedAt)
+            transaction.changes += old.map { .delete(key: StoreKey.operation($0)) }
         }
         for command in cluster.operations.store(change.record) { outbox.forget(command) }
         cluster.storingOperations.append(change.record)
@@ -83,13 +78,20 @@ enum OperationStore {
         let end: ClusterEvent.Plain =
             step == .done
             ? .operationDone : step == .failed ? .operationFailed : .operationCancelled
-        outbox.decide(
-            "operation \(change.record.id) \(step.predicate): \(outcome)",
-            event: event ?? .plain(end),
-            nodes: [change.record.old.node, change.record.new.node].filter { $0 != .none },
-            group: change.record.group, operation: change.record.id,
-            shard: change.record.work?.shard ?? .none, in: cluster)
+        log(
+            "\(step.predicate): \(outcome)", event ?? .plain(end), about: change.record, cluster,
+            &outbox)
         save(change, &cluster, &outbox)
+    }
+
+    private static func log(
+        _ text: String, _ event: ClusterEvent, about record: OperationRecord,
+        _ cluster: ClusterRecords, _ outbox: inout Outbox
+    ) {
+        outbox.decide(
+            "operation \(record.id) \(text)", event: event,
+            nodes: [record.old.node, record.new.node].filter { $0 != .none }, group: record.group,
+            operation: record.id, shard: record.work?.shard ?? .none, in: cluster)
     }
 
     /// Applies a change that is now durable, answers the requests that waited for it, and runs the next step.
