@@ -160,7 +160,7 @@ import Testing
     @Test func aSplitByAnOperatorStaysEvenIfItGoesToTheShardsHome() throws {
         let (id, home) = (try shard("t").id, try shard("t").group)
         ask(.move(id, to: .any))
-        simulation.controller?.histories.update(id) { $0.home = home }
+        simulation.controller?.records.histories.update(id) { $0.home = home }
         try #require(
             ask(.split(SplitRequest(table: "t", at: Bytes("k00020".utf8), to: .group(home)))) == nil
         )

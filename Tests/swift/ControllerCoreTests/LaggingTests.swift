@@ -182,7 +182,7 @@ import Testing
             _ = rule.observe(
                 report, of: group, isFirst: false, entriesMax: 10_000, now: bench.now,
                 isCopying: { count >= importFrom * 10 })
-            _ = rule.evaluate(bench.controller)
+            _ = rule.evaluate(bench.controller.records)
         }
         #expect(rule.isLagging(ReplicaID(3)) == (importFrom > 0))
     }

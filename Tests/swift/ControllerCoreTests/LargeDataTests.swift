@@ -88,7 +88,8 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.operate(1, .configure(name: "rebalance.quiet", value: "1s"))
         func mayMoveAReplica() throws -> Bool {
-            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot.groups
+            BalanceInput(try #require(simulation.controller).records, scope: .everything).snapshot
+                .groups
                 .contains(where: \.mayMoveReplica)
         }
         simulation.run(for: .seconds(15))

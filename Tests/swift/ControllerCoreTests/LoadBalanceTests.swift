@@ -248,7 +248,7 @@ import Testing
             load: Load(leader: 200_000, follower: 0, requests: requests),
             relieved: NodeLoad(id: NodeID(1), cost: 500_000, imbalance: 3_000))
         var grounds: String?
-        if case .shard(let plan, _) = try controller.records.shardPlanner.plan(step) {
+        if case .shard(let plan, _) = try controller.records.plan(step) {
             grounds = plan.grounds
         }
         #expect(grounds == "this shifts about 40 % of the node's load" + suffix)

@@ -84,7 +84,7 @@ import Testing
         bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
         bench.beat(4, node: 4, incarnation: 4)
-        bench.controller.pendingDeletions.keep(
+        bench.controller.records.pendingDeletions.keep(
             RetiredReplica(
                 group: GroupID(1), replica: ReplicaID(9), node: NodeID(4), reason: "replaced",
                 end: nil))

@@ -72,14 +72,16 @@ import Testing
         let copying = try #require(simulation.controller)
         #expect(copying.storedOperations.map(\.record.step) == [.copying])
         #expect(Self.sizes(simulation) == [1_000, 0])
-        #expect(copying.bytes(of: GroupID(1)) == 1_000 && copying.bytes(of: GroupID(2)) == 1_000)
+        #expect(
+            copying.records.bytes(of: GroupID(1)) == 1_000
+                && copying.records.bytes(of: GroupID(2)) == 1_000)
         simulation.holdsCopies = false
         simulation.run(for: .seconds(3))
         #expect(Base.steps(simulation) == [.done])
         // The former copy: a new replica of group 1 gets it too.
         let done = try #require(simulation.controller)
         #expect(done.pendingDeletions.former.elements.map(\.record.bytes) == [1_000])
-        #expect(done.bytes(of: GroupID(1)) == 1_000)
+        #expect(done.records.bytes(of: GroupID(1)) == 1_000)
         simulation.crashController()
         simulation.run(for: .seconds(3))
         #expect(simulation.controller?.records.bytes(of: GroupID(1)) == 1_000)
@@ -97,7 +99,8 @@ import Testing
             simulation.run(for: .seconds(1))
         }
         func counted() throws -> [Int?] {
-            BalanceInput(try #require(simulation.controller), scope: .everything).snapshot.groups
+            BalanceInput(try #require(simulation.controller).records, scope: .everything).snapshot
+                .groups
                 .map(\.shardBytes)
         }
         size(1, 60 << 30)
