@@ -18,7 +18,7 @@ import Testing
         let cluster = ClusterSimulation(seed: 1, options)
         cluster.run(for: .seconds(2))
         var controller = try cluster.views().controller
-        var now = cluster.now
+        var (now, network) = (cluster.now, controller.network)
         let ids = controller.nodes.elements.map(\.record.id)
         for _ in 0..<2 {
             now = now + .seconds(7)
@@ -28,10 +28,11 @@ import Testing
                         peer: peer, roundTrip: .microseconds(250), sent: 20,
                         interruptionAge: flapping(from + 1, to + 1) ? .seconds(3) : .zero)
                 }
-                controller.network.observe(reports, from: id, now: now)
+                network.observe(reports, from: id, now: now)
             }
         }
-        _ = controller.network.judge(now: now) { ids }
+        _ = network.judge(now: now) { ids }
+        controller.grayFailures = GrayFailureDetector(network: network)
         return ClusterViews(controller: controller, now: now, wallClockNanoseconds: 1 << 60)
     }
 

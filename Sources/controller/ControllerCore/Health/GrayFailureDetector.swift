@@ -5,7 +5,9 @@ import ShardCore
 /// puts it on probation after repeated failures or a fault of its network.
 struct GrayFailureDetector: Sendable {
     private var peerComparison = PeerComparison()
-    private(set) var network = NetworkDiagnosis()
+    private(set) var network: NetworkDiagnosis
+
+    init(network: NetworkDiagnosis = NetworkDiagnosis()) { self.network = network }
 
     /// Degradation this soon after a recovery counts as a relapse.
     private static let relapseMax = Nanoseconds.seconds(600)
