@@ -524,7 +524,7 @@ package.targets += tests([
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
         "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
         "TelemetryCore", "HealthCore", "ClusterReports", "CollectionCore", "RecordFiles",
-        "ValueCore",
+        "ValueCore", "Cryptography", "Trust",
     ],
     "RestoreCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",

@@ -48,7 +48,7 @@ final class ControllerServer: LoopService {
     private let security: SecurityMonitor
     private let logins: LoginService
     private let audit: AuditLog
-    private let admin: AdminService
+    private let whatIf: WhatIfVerbs
     private let console: ConsoleService
     private let backups: BackupServices
     private let siteRestores: SiteRestores
@@ -170,6 +170,7 @@ final class ControllerServer: LoopService {
         let splitChecks = SplitChecks(core: core, sessions: sessions)
         let watermarks = Watermarks(core: core)
         let daemonPages = DaemonPages(sessions: sessions, keyring: keyring)
+        whatIf = WhatIfVerbs(core: core, peers: peers, log: log)
         let handlers = VerbHandlers(
             context: context,
             status: StatusVerbs(
@@ -196,10 +197,10 @@ final class ControllerServer: LoopService {
             load: LoadVerbs(context: context, pages: daemonPages),
             series: SeriesVerbs(context: context, health: health),
             runbooks: RunbookVerbs(context: context, health: health),
-            whatIf: WhatIfVerbs(core: core, peers: peers, log: log))
-        admin = AdminService(
-            core: core, sessions: sessions, keyring: keyring, audit: audit, handlers: handlers,
-            log: log)
+            whatIf: whatIf)
+        let admin = AdminService(
+            core: core, sessions: sessions, keyring: keyring, audit: audit, log: log
+        ) { (request, call) throws(DatabaseError) in try request.run(handlers, call) }
         console = ConsoleService(
             core: core, sessions: sessions, peers: peers, keyring: keyring, admin: admin,
             logins: logins, audit: audit, pages: pages,
@@ -291,7 +292,7 @@ final class ControllerServer: LoopService {
         election.close()
         logins.close()
         maps.close()
-        admin.close()
+        whatIf.close()
         heat.close()
         etcdCertificates?.close()
         core.backend.close()

@@ -24,7 +24,7 @@ final class SingleController {
     var perform: (ControllerEffect) -> Void = { _ in }
     private let directory = TemporaryDirectory()
 
-    init() throws {
+    init(_ newCluster: @escaping () -> NewCluster = { NewCluster() }) throws {
         loop = try EventLoop()
         let node = try MetadataRaftNode(
             settings: MetadataRaftNode.Settings(
@@ -35,9 +35,8 @@ final class SingleController {
             hello: { Hello(role: .controller, cluster: 0, name: "c1") })
         core = CoreDriver(
             name: "c1", loop: loop, backend: node, address: AdvertisedAddress("127.0.0.1:1"))
-        election = Election(core: core, settings: ControllerSettings(name: "c1"), log: log) {
-            NewCluster()
-        }
+        election = Election(
+            core: core, settings: ControllerSettings(name: "c1"), log: log, newCluster: newCluster)
         node.onChange = { [unowned election] in election.leadershipChanged() }
         core.perform = { [unowned self] effect in
             guard case .store(let transaction, let ticket) = effect else { return perform(effect) }

@@ -10,28 +10,28 @@ import WireProtocol
 
 /// Authorizes, audits and dispatches admin requests from every transport.
 final class AdminService {
+    /// Passes an authorized request to the handler of its verb.
+    typealias Dispatcher = (AdminVerb.Prepared, AdminCall) throws(DatabaseError) -> Void
 
     private let core: CoreDriver
     private let sessions: SessionTable
     private let keyring: Keyring
     private let audit: AuditLog
-    private let handlers: VerbHandlers
+    private let run: Dispatcher
     private let log: ComponentLog
     private let verbs = AdminVerb.all
 
     init(
         core: CoreDriver, sessions: SessionTable, keyring: Keyring, audit: AuditLog,
-        handlers: VerbHandlers, log: ComponentLog
+        log: ComponentLog, run: @escaping Dispatcher
     ) {
         self.core = core
         self.sessions = sessions
         self.keyring = keyring
         self.audit = audit
-        self.handlers = handlers
+        self.run = run
         self.log = log
     }
-
-    func close() { handlers.whatIf.close() }
 
     func receive(_ bytes: Bytes, _ token: UInt32, of caller: any AdminCaller) {
         let request: AdminRequestHeader
@@ -82,7 +82,7 @@ final class AdminService {
         }
         if let entry { core.step(.commanded(entry)) }
         do throws(DatabaseError) {
-            try prepared.get().run(handlers, call)
+            try run(try prepared.get(), call)
         } catch {
             audit.finish(error, token, of: caller.id)
             caller.adminFailure(token, error)
