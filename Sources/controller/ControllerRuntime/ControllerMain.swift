@@ -10,8 +10,9 @@ import Metrics
 import SystemdSupport
 import Trust
 
+/// The entry point of `kvcontrollerd`.
 public enum ControllerMain {
-    /// These are in addition to the settings that every daemon has.
+    /// The controller's own settings, in addition to those that every daemon has.
     static let settings: [Setting] =
         ownSettings + CommonSettings.dataBackup + KeyringSettings.controllerDeclarations
         + KeyringSettings.declarations(directory: "`security` in the data directory")

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// One request to etcd, or a few that belong together.
+/// The work of one worker job: one request to etcd, or a few related ones.
 enum EtcdCall: Sendable {
     case load(known: UInt64?)
     /// Reads the head, after which all earlier mutations are visible.
@@ -18,7 +18,7 @@ enum EtcdCall: Sendable {
     case grant(seconds: UInt64)
     case keepAlive(UInt64)
 
-    /// Whether a full etcd refuses it.
+    /// Whether etcd refuses this call when it is out of space.
     var needsSpace: Bool {
         switch self {
         case .probe, .write, .stage, .place, .grant: true
@@ -83,7 +83,7 @@ extension EtcdGateway {
         return (id, granted)
     }
 
-    /// The seconds that the lease has from now on; zero when it has ended.
+    /// Renews a lease, and returns its remaining seconds, which are zero if it has expired.
     func keepAlive(
         _ lease: UInt64, patience: Duration? = nil
     ) throws(EtcdFailure) -> UInt64 {

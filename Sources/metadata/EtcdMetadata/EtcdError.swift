@@ -23,11 +23,12 @@ struct EtcdStatus: EtcdMessage {
     }
 }
 
+/// The error of one attempt at one etcd endpoint, with the way to retry it.
 struct EtcdError: Error, Hashable {
     enum Remedy: Hashable {
         /// Ask the same endpoint again.
         case again
-        /// Ask another one, or this one later.
+        /// Ask another endpoint, or this one later.
         case elsewhere
         /// Ask again with a new token.
         case newToken
@@ -40,11 +41,11 @@ struct EtcdError: Error, Hashable {
     var code: UInt64 = 0
     /// The error message, which names the endpoint.
     var message: String
-    /// The response to a login before `etcdctl auth enable`.
+    /// Whether a login failed because etcd's authentication is not enabled.
     private(set) var isAuthDisabled = false
 
     static let permissionDenied: UInt64 = 7
-    /// etcdctl uses gRPC, so it can succeed where the gateway is missing.
+    /// Advice for a port without the JSON gateway. etcdctl uses gRPC, so it can succeed there.
     static let gatewayAdvice =
         " (if etcd is running, check that this URL serves its JSON gateway: see its options"
         + " enable-grpc-gateway and listen-client-http-urls)"
@@ -54,14 +55,15 @@ struct EtcdError: Error, Hashable {
     /// and unavailable.
     private static let passing: Set<UInt64> = [1, 2, 4, 8, 9, 10, 13, 14]
     private static let unauthenticated: UInt64 = 16
-    /// These come as invalid arguments: the token is outdated, or missing.
+    /// The messages that mean an outdated or missing token. Etcd reports them as invalid arguments.
     private static let tokenErrors: Set = [
         "etcdserver: revision of auth store is old", "etcdserver: user name is empty",
     ]
     private static let authDisabled = "etcdserver: authentication is not enabled"
-    /// This has the same code as too many requests, but lasts until an operator frees space.
+    /// The message of a full etcd. It has the same code as too many requests, but lasts until an operator frees space.
     private static let full = "etcdserver: mvcc: database space exceeded"
-    /// The member knows the new leader, while the next endpoint may be the failed one.
+    /// The message after which the same member is asked again: it knows the new leader, while the next endpoint may be
+    /// the failed one.
     private static let leaderChanged = "etcdserver: leader changed"
     private static let textMax = 200
 
@@ -106,7 +108,7 @@ struct EtcdError: Error, Hashable {
 enum EtcdFailure: Error, Hashable, Sendable {
     /// No endpoint gave a final response, so the outcome is unknown.
     case unavailable(String)
-    /// Not carried out. The code is gRPC's.
+    /// Etcd did not execute the request. `code` is the gRPC status code.
     case refused(code: UInt64, String)
 
     static let notFound: UInt64 = 5

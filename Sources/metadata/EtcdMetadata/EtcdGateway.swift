@@ -10,7 +10,7 @@ import Synchronization
 final class EtcdGateway: Sendable {
     private struct State {
         var endpoint = 0
-        /// Nil if a login is due; empty while etcd's authentication is disabled.
+        /// The authentication token. It is nil if a login is due, and empty while etcd's authentication is disabled.
         var token: String?
         /// Until an endpoint has responded, a connection error may mean a port that only serves gRPC.
         var hasResponded = false
@@ -245,9 +245,9 @@ final class EtcdGateway: Sendable {
     }
 }
 
-/// Puts the pieces of a stream together to lines of JSON. Used by one thread.
+/// Splits a stream into lines, and decodes each as JSON. Used by one thread.
 private final class LineSplitter<Message: EtcdMessage> {
-    /// A lagging watch receives up to 1,000 revisions per line, which can exceed this.
+    /// The longest accepted line. A lagging watch receives up to 1,000 revisions per line, which can exceed it.
     private let lineBytesMax = 64 << 20
     private let endpoint: String
     private var line: Bytes = []
@@ -284,14 +284,14 @@ private final class LineSplitter<Message: EtcdMessage> {
         return broken == nil
     }
 
-    /// An error may come without the end of its line.
+    /// Decodes the remaining bytes, because an error may arrive without a final newline.
     func finish() {
         guard let status = try? EtcdStatus(parsing: line) else { return }
         error = error ?? EtcdError(status, status: 200, from: endpoint)
     }
 }
 
-/// The clock that requests are timed by.
+/// Returns the monotonic time by which requests are timed.
 func monotonicNow() -> Instant {
     var time = timespec()
     clock_gettime(CLOCK_MONOTONIC, &time)

@@ -10,7 +10,7 @@ struct EtcdImage: Sendable {
     var cluster: UInt64 = 0
     var head = EtcdHead()
     var headModRevision: UInt64 = 0
-    /// Nil if the caller already has this state, as the head's sequence number shows.
+    /// The state, or nil if the head's sequence number shows that the caller already has it.
     var state: RevisionedState?
     var leases: [LeaseID: EtcdLease] = [:]
     var alive: Set<LeaseID> = []
@@ -23,12 +23,12 @@ struct EtcdImage: Sendable {
 struct EtcdImageReader {
     let gateway: EtcdGateway
     let layout: EtcdLayout
-    /// The mutation whose state the caller holds; nil when it holds none.
+    /// The sequence number of the state that the caller holds, or nil if it holds none.
     let known: UInt64?
     /// The migration whose staged metadata is read, or nil for committed metadata.
     let incoming: UInt64?
 
-    /// The caller needs all pages, so a slow one is not abandoned early.
+    /// The timeout of each page. It is long, because the caller needs all pages.
     private static let patience = Duration.seconds(30)
     private static let pageRecordsMax = 2_000
     private static let pageBytesWanted = 8 << 20
@@ -212,7 +212,7 @@ struct EtcdWindow {
         from = prefix
     }
 
-    /// Nil when everything was asked for.
+    /// The key range of the next request, or nil if all keys have been read.
     var range: (from: Bytes, end: Bytes)? { isDone ? nil : (from, windowEnd ?? end) }
 
     /// The end of the window, or nil if it reaches the end of the range.

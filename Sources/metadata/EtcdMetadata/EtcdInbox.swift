@@ -7,7 +7,7 @@ final class EtcdInbox<Event: Sendable>: Sendable {
     private let events = Mutex<[Event]>([])
     private let wake: @Sendable () -> Void
 
-    /// `wake` is called on any thread when something came.
+    /// `wake` is called, on any thread, when an event has been added.
     init(wake: @escaping @Sendable () -> Void) { self.wake = wake }
 
     var count: Int { events.withLock { $0.count } }

@@ -48,13 +48,13 @@ struct EtcdJSON {
 
     func string(_ name: Name) -> String? { try? fields.decodeIfPresent(String.self, forKey: name) }
 
-    /// Quoted or not. Nil if it is omitted or not an unsigned integer.
+    /// Returns an unsigned integer, which may be quoted. Nil if the field is omitted or has another type.
     func unsigned(_ name: Name) -> UInt64? {
         if let text = string(name) { return UInt64(text) }
         return try? fields.decodeIfPresent(UInt64.self, forKey: name)
     }
 
-    /// An `int64` that is never negative, so incrementing it cannot overflow.
+    /// Returns a nonnegative `int64`, so incrementing it cannot overflow.
     func number(_ name: Name) throws -> UInt64 {
         guard has(name) else { return 0 }
         guard let number = unsigned(name), number <= UInt64(Int64.max) else {
@@ -71,7 +71,7 @@ struct EtcdJSON {
         return bytes
     }
 
-    /// Nil if it is omitted or not an object.
+    /// Returns a nested message, or nil if the field is omitted or not an object.
     func object(_ name: Name) -> EtcdJSON? {
         guard has(name) else { return nil }
         return (try? fields.nestedContainer(keyedBy: Name.self, forKey: name)).map(EtcdJSON.init)

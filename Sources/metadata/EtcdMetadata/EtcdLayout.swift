@@ -11,6 +11,7 @@
 import KVBase
 import MetadataCore
 
+/// Builds and classifies the keys under one cluster's prefix.
 struct EtcdLayout: Hashable, Sendable {
     let prefix: Bytes
     let head: Bytes
@@ -101,7 +102,7 @@ struct EtcdHead: Hashable, Sendable {
     /// Replaces the head once the metadata has moved. The `MetadataMove` follows, except from 0.1.
     static let movedVersion: UInt8 = 255
 
-    /// What the key holds.
+    /// The content of the head key: a valid head, one staged by a migration, or the record of a migration away.
     enum Mark: Hashable, Sendable {
         case head(EtcdHead)
         case incoming(id: UInt64, cluster: UInt64, EtcdHead)
@@ -217,7 +218,7 @@ struct EtcdHead: Hashable, Sendable {
     }
 }
 
-/// A record: create revision 8, mod revision 8, lease 8, the value.
+/// Encodes a record's value in etcd: create revision (8 bytes), mod revision (8), lease (8) and the value.
 enum EtcdValue {
     static func encode(_ record: MetadataRecord) -> Bytes {
         var writer = ByteWriter(reserving: 24 + record.value.count)
@@ -246,7 +247,7 @@ extension MetadataRecord {
     }
 }
 
-/// A lease of the store: the etcd lease behind it 8, its ttl in nanoseconds 8.
+/// A lease of the store, encoded as the underlying etcd lease (8 bytes) and the TTL in nanoseconds (8).
 struct EtcdLease: Hashable, Sendable {
     var etcd: UInt64
     var ttl: Nanoseconds
@@ -302,7 +303,7 @@ enum EtcdPart {
         }
     }
 
-    /// Why etcd takes no such change, or nil.
+    /// Returns why etcd cannot store this change, or nil if it can.
     static func objection(to change: MetadataChange) -> DatabaseError? {
         let bytes = byteCount(change)
         guard bytes > bytesMax else { return nil }
@@ -333,7 +334,7 @@ enum EtcdPart {
 
 /// A controller's entry in etcd: incarnation (8 bytes), name, client and admin HTTP addresses.
 public struct EtcdControllerEntry: Hashable, Sendable {
-    /// Generated at each start.
+    /// A random ID of the controller's process, generated at each start.
     public var incarnation: UInt64
     public var name: String
     public var address: String

@@ -31,9 +31,9 @@ public final class EtcdMetadataStore: MetadataStore {
         var handler: Completion<MetadataEvent>
     }
 
-    /// After etcd failed to respond, or refused a request.
+    /// The pause before a retry after etcd failed to respond, or refused a request.
     static let retryPause = Nanoseconds.milliseconds(250)
-    /// How long the watch may be behind what was read before another endpoint is followed.
+    /// How long the watch may lag behind a head that was read, before the store switches to another endpoint.
     static let lagMax = Nanoseconds.seconds(1)
 
     let layout: EtcdLayout
@@ -47,9 +47,9 @@ public final class EtcdMetadataStore: MetadataStore {
     /// Called when `isLoaded`, `outage`, `controllers`, `election` or `fence` has changed.
     public var onChange: () -> Void = {}
     public var fence: Fence
-    /// Set once the store has failed for good: the metadata in etcd cannot be read, or went back.
+    /// Set once the store has failed permanently, because the metadata in etcd is unreadable or was rolled back.
     public private(set) var failure: DatabaseError?
-    /// The failure is that etcd holds another history than the one that was seen: an older one, or none.
+    /// Whether `failure` means that etcd holds an older history than the one seen before, or none.
     public private(set) var isHistoryLost = false
     /// Why etcd does not respond, or nil while it does.
     public private(set) var outage: String?
@@ -63,9 +63,9 @@ public final class EtcdMetadataStore: MetadataStore {
     var work: EtcdWork?
     /// The one request in flight.
     var calling: EtcdCall?
-    /// The newest mutation that was known when it was sent.
+    /// The sequence number of the newest known mutation when `calling` was sent.
     private(set) var sequenceAtCall: UInt64 = 0
-    /// The mutation that the copy must reach before anything goes on.
+    /// The sequence number that the local copy must reach before work continues.
     var awaited: UInt64 = 0
     /// The newest mutation that the caller has observed outside this store.
     private var polled: UInt64 = 0
@@ -73,7 +73,7 @@ public final class EtcdMetadataStore: MetadataStore {
     private var needsLoad = false
     /// Whether the caller observed an older head than this copy has.
     var isDoubted = false
-    /// Requests that the store makes by itself wait until then.
+    /// The store's own background requests are not sent before this time.
     private var retryAt = Instant.origin
     private var following: UInt64 = 0
     /// The leases that are being revoked.
@@ -88,7 +88,7 @@ public final class EtcdMetadataStore: MetadataStore {
     private var isDelivering = false
     public internal(set) var statistics = EtcdStatistics()
 
-    /// `wake` is called on any thread when there is something for `flush` to take. `clock` is monotonic.
+    /// `wake` is called, on any thread, when `flush` has results to process. `clock` must be monotonic.
     public init(
         settings: EtcdSettings, fence: Fence, clock: @escaping () -> Instant,
         wake: @escaping @Sendable () -> Void
@@ -128,7 +128,7 @@ public final class EtcdMetadataStore: MetadataStore {
     /// Reports a mutation that is known to exist, and that the watch must therefore reach.
     public func expect(sequence: UInt64) { polled = max(polled, sequence) }
 
-    /// The newest mutation of the copy.
+    /// The sequence number of the newest mutation in the local copy.
     public var sequence: UInt64 { mirror.head.sequence }
 
     /// Schedules a check, because etcd was seen to hold less than this copy.
@@ -178,7 +178,7 @@ public final class EtcdMetadataStore: MetadataStore {
         return id
     }
 
-    /// Everything submitted has been answered.
+    /// Whether all submitted requests have completed.
     public var isIdle: Bool { work == nil && waiting.isEmpty && calling == nil }
 
     public func cancel(_ watch: WatchID) { watches.removeAll { $0.id == watch } }
@@ -186,7 +186,7 @@ public final class EtcdMetadataStore: MetadataStore {
     /// Compacts only this copy's history, not that of etcd.
     public func compact(below revision: Revision) { mirror.compact(below: revision) }
 
-    /// `now` plays no part: the lease is etcd's, which keeps it by its own clock.
+    /// Creates a lease. `now` is ignored, because etcd expires the lease by its own clock.
     public func grantLease(
         ttl: Nanoseconds, now: Instant, _ completion: @escaping Completion<LeaseID>
     ) { submit(.grant(ttl, completion)) }
@@ -199,7 +199,7 @@ public final class EtcdMetadataStore: MetadataStore {
         submit(.revoke(lease, completion))
     }
 
-    /// Looks after the connection to etcd. Call a few times per second.
+    /// Retries requests and checks the watch. Call it a few times per second.
     public func tick(now: Instant) {
         if isLoaded, mirror.head.sequence < max(awaited, polled) {
             if let since = lagsSince {
@@ -371,7 +371,7 @@ public final class EtcdMetadataStore: MetadataStore {
                 headModRevision: image.headModRevision))
     }
 
-    /// `isThere` says whether etcd has a head at all.
+    /// Fails the store because etcd's head is older than the local copy or, unless `isThere`, was deleted.
     func wentBack(_ head: EtcdHead, isThere: Bool) {
         abandon(isThere ? mirror.wentBack(to: head) : mirror.deleted)
     }
@@ -454,11 +454,11 @@ public final class EtcdMetadataStore: MetadataStore {
 /// Counters since the store was opened.
 public struct EtcdStatistics: Hashable, Sendable {
     public var requests: UInt64 = 0
-    /// Requests that no endpoint answered in time.
+    /// The requests to which no endpoint responded in time.
     public var failures: UInt64 = 0
     /// The full reads: one at the start, and one whenever compaction overtook the watch.
     public var images: UInt64 = 0
-    /// Watches that broke and were taken up again.
+    /// The watches that were interrupted and resumed.
     public var interruptions: UInt64 = 0
     /// The transactions that lost a race against another store's.
     public var conflicts: UInt64 = 0

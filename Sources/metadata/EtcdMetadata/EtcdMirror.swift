@@ -10,16 +10,16 @@ struct EtcdMirror {
     private(set) var head = EtcdHead()
     /// The etcd revision at which the head was written; 0 when there is none yet.
     private(set) var headModRevision: UInt64 = 0
-    /// For look-up only.
+    /// The etcd lease behind each lease of the store. Its iteration order must not affect results.
     private(set) var leases: [LeaseID: EtcdLease] = [:]
-    /// Leases whose etcd lease lives. For look-up only.
+    /// The leases whose etcd lease has not expired. Its iteration order must not affect results.
     private(set) var alive: Set<LeaseID> = []
-    /// The parts of the large mutation that the head names, and of those that may be named next.
+    /// The staged parts of large mutations: of the one that the head names, and of those that may follow it.
     private(set) var parts: [PartSet] = []
     /// Controllers with a session, sorted by name.
     private(set) var controllers: [EtcdControllerEntry] = []
     private(set) var election: EtcdElectionRecord?
-    /// The newest mutation made by this store's own writer number.
+    /// The sequence number of the newest mutation that this store wrote.
     private(set) var ownSequence: UInt64 = 0
     /// Why the contents of etcd do not continue this copy, which is invalid from then on.
     private(set) var loss: String?
@@ -29,7 +29,7 @@ struct EtcdMirror {
     struct PartSet {
         var writer: UInt64
         var sequence: UInt64
-        /// By index.
+        /// The encoded parts, by their index in the mutation.
         var parts: [Int: Bytes]
     }
 
@@ -91,7 +91,7 @@ struct EtcdMirror {
         return event
     }
 
-    /// Keeps the parts that were just staged for the next mutation.
+    /// Records the parts that were just staged for the next mutation.
     mutating func hold(_ set: PartSet) {
         parts.removeAll { $0.writer == set.writer && $0.sequence == set.sequence }
         parts.append(set)
@@ -149,8 +149,8 @@ struct EtcdMirror {
 
     // MARK: The watch
 
-    /// Takes the events of whole etcd revisions in order; those of mutations that are known already
-    /// change nothing. Throws when the copy must be read again.
+    /// Applies the events of whole etcd revisions in order, ignoring mutations that are already known. Throws if the
+    /// copy must be reloaded.
     mutating func take(_ events: [EtcdEvent]) throws(DatabaseError) -> [MetadataEvent] {
         var made: [MetadataEvent] = []
         var index = 0

@@ -13,7 +13,7 @@ enum EtcdPath {
     static let authenticate = "/v3/auth/authenticate"
 }
 
-/// A test for equality, which is all that is needed. Zero means that the key does not exist.
+/// An equality condition of an etcd transaction. Zero means that the key does not exist.
 enum EtcdComparison: Hashable, Sendable {
     case modRevision(key: Bytes, UInt64)
     case createRevision(key: Bytes, UInt64)
@@ -79,7 +79,7 @@ enum EtcdRequest {
         }
     }
 
-    /// Keys from `key` on to before `end`. `revision` zero: the present one.
+    /// Builds a request for the keys in `key..<end`. A `revision` of zero reads the current one.
     static func range(from key: Bytes, end: Bytes, limit: Int, revision: UInt64) -> Bytes {
         var json = JSONObject()
         json.base64("key", key)
@@ -144,7 +144,7 @@ private struct JSONObject {
         JSONText.append(value, to: &bytes)
     }
 
-    /// In quotes, as protocol buffers write 64 bits.
+    /// Writes a number in quotes, as the JSON mapping of protocol buffers requires for 64 bits.
     mutating func number(_ name: String, _ value: UInt64) { text(name, String(value)) }
 
     mutating func base64(_ name: String, _ value: Bytes) {

@@ -24,7 +24,7 @@ struct EtcdLogin: EtcdMessage {
 }
 
 struct EtcdLeaseResponse: EtcdMessage {
-    /// The most that etcd grants (lease/lessor.go).
+    /// The longest lease that etcd grants (see its lease/lessor.go).
     private static let secondsMax: UInt64 = 9_000_000_000
 
     var id: UInt64?
@@ -37,7 +37,7 @@ struct EtcdLeaseResponse: EtcdMessage {
 }
 
 struct EtcdKeepAliveResponse: EtcdMessage {
-    /// Zero if the lease has expired.
+    /// The lease's remaining time, which is zero if it has expired.
     var seconds: UInt64
 
     init(_ json: EtcdJSON) throws {
@@ -81,7 +81,7 @@ struct EtcdRecord: Hashable, Sendable {
 struct EtcdTransactionResponse: EtcdMessage, Sendable {
     var header: EtcdHeader
     var succeeded: Bool
-    /// One per operation; empty for those that read nothing.
+    /// The records that each operation read, which are empty for writes.
     var records: [[EtcdRecord]]
 
     init(_ json: EtcdJSON) throws {
@@ -113,7 +113,7 @@ struct EtcdEvent: Hashable, Sendable {
 /// One line of a watch.
 enum EtcdWatchMessage: EtcdMessage, Sendable {
     case created(EtcdHeader)
-    /// Whole revisions, in order.
+    /// The events of whole revisions, in order.
     case events(EtcdHeader, [EtcdEvent])
     /// The requested revision has been compacted. The watch is over.
     case compacted(oldest: UInt64)

@@ -14,10 +14,10 @@ public final class EtcdSession {
         /// The lease's remaining time according to etcd, counted from before the request.
         var seconds: UInt64 = 0
         var isNamed = false
-        /// Another process has the name.
+        /// Whether another process has registered this controller's name.
         var isNameTaken = false
         var election: EtcdElectionRecord?
-        /// The newest mutation that was there.
+        /// The sequence number of the head in etcd.
         var sequence: UInt64 = 0
         /// Why the keep-alive did not complete.
         var failure: String?
@@ -45,9 +45,9 @@ public final class EtcdSession {
     public private(set) var holding: UInt64?
     public private(set) var outage: String?
     public private(set) var isNameTaken = false
-    /// The newest mutation of the store that was seen.
+    /// The sequence number of the newest mutation that the session has seen.
     public private(set) var sequence: UInt64 = 0
-    /// Whether the last keep-alive found less in etcd than was known when it began.
+    /// Whether the last keep-alive found an older head in etcd than was known when it began.
     public private(set) var isBehind = false
     private var known: UInt64 = 0
     /// The consecutive responses that arrived after half of the session had elapsed.
@@ -56,7 +56,7 @@ public final class EtcdSession {
     /// this slow, waiting gains nothing.
     public var isNearlyOver: Bool { lateBeats == 1 }
 
-    /// `wake` is called on any thread when there is something for `flush` to take.
+    /// `wake` is called, on any thread, when `flush` has a result to process.
     public init(
         settings: EtcdSettings, entry: EtcdControllerEntry, seconds: UInt64, earlierLease: UInt64,
         wake: @escaping @Sendable () -> Void
@@ -115,7 +115,7 @@ public final class EtcdSession {
         }
     }
 
-    /// Ends the lease, so that others need not wait for its time to pass.
+    /// Revokes the lease, so that other controllers need not wait for it to expire.
     public func release() {
         guard !isClosed, lease != 0 else { return }
         let ended = lease
@@ -128,7 +128,7 @@ public final class EtcdSession {
         worker.submit { [gateway] in gateway.close() }
     }
 
-    /// Ends the thread, at once when the session was not released.
+    /// Ends the worker thread. It aborts a running request unless the session was released.
     public func close() {
         if !isClosed { gateway.close() }
         isClosed = true

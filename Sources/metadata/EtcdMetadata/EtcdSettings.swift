@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// What a controller needs to know of its etcd.
+/// The settings for connecting to etcd.
 public struct EtcdSettings: Sendable {
     /// `http://HOST:PORT` or `https://HOST:PORT`, at least one.
     public var endpoints: [String]

@@ -16,13 +16,14 @@ public struct EtcdTransfer: Sendable {
         prefix = settings.prefix
     }
 
-    /// The command includes the prefix's final slash, or deleting `prod` would delete `prod2/` too.
+    /// The etcdctl command that deletes the metadata. It includes the prefix's final slash, or deleting `prod` would
+    /// delete `prod2/` too.
     public var deleteCommand: String {
         "etcdctl del --prefix " + (prefix.hasPrefix("-") ? "-- " : "")
             + Shell.quote(String(decoding: layout.prefix, as: UTF8.self))
     }
 
-    /// Ends a call under way; everything later fails.
+    /// Aborts the running call, and fails all later ones.
     public func close() { gateway.close() }
 
     /// What is stored under the prefix.

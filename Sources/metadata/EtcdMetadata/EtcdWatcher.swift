@@ -1,5 +1,3 @@
-// Watches a key prefix on a dedicated thread, surviving disconnects and member failures.
-
 import Glibc
 import HTTPClient
 import KVBase
@@ -39,6 +37,7 @@ struct EtcdAnchor: Sendable {
     }
 }
 
+/// Watches a key prefix on a dedicated thread, surviving disconnects and member failures.
 final class EtcdWatcher: Sendable {
     private static let pauseMicroseconds: useconds_t = 100_000
     /// The most lines that may wait for the owner before the watcher blocks.

@@ -4,7 +4,7 @@ import KVBase
 import MetadataCore
 import MetadataStore
 
-/// The request under way.
+/// The state of the request that the store is processing.
 struct EtcdWork {
     enum Request {
         case commit(MetadataTransaction, EtcdMetadataStore.Completion<Revision>)
@@ -26,18 +26,19 @@ struct EtcdWork {
     }
 
     let request: Request
-    /// The copy shows everything that was there when the request was submitted.
+    /// Whether the local copy includes everything that etcd held when the request was submitted.
     var isConfirmed = false
     /// The etcd lease of a grant.
     var granted: UInt64 = 0
     var plan: EtcdPlan?
-    /// The number of a mutation that was sent. Its outcome shows in which writer got that number.
+    /// The sequence number of the mutation that was sent. It succeeded if the mutation with that number turns out to be
+    /// this writer's.
     var sent: UInt64?
 
     init(_ request: Request) { self.request = request }
 }
 
-/// A mutation against one head.
+/// A mutation that is prepared for one specific head.
 struct EtcdPlan {
     var mutation: MetadataMutation
     var lease: EtcdLease?
@@ -50,7 +51,7 @@ struct EtcdPlan {
 }
 
 extension EtcdMetadataStore {
-    /// Takes the request under way one step further, or ends it.
+    /// Advances the current request by one step, or completes it.
     func proceed() {
         guard let work else { return }
         if let sent = work.sent {

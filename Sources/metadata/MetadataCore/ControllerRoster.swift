@@ -2,11 +2,11 @@
 
 import KVBase
 
-/// One controller of the metadata group, whether it votes already or not.
+/// One controller of the metadata group, which may be a voter or a learner.
 public struct ControllerMember: Hashable, Sendable {
-    /// Never reused, so a controller that lost its disk returns as a new replica.
+    /// The replica ID. It is never reused, so a controller that lost its disk returns as a new replica.
     public var replica: ReplicaID
-    /// Unique among the members.
+    /// The controller's name, which is unique among the members.
     public var name: String
     /// `host:port` where the others reach it.
     public var address: String
@@ -29,7 +29,7 @@ public struct ControllerMember: Hashable, Sendable {
 
 /// The members, sorted by replica id, and the highest id issued.
 public struct ControllerRoster: Hashable, Sendable {
-    /// Most controllers of a cluster.
+    /// The most controllers that a cluster may have.
     public static let membersMax = 5
 
     public private(set) var members: [ControllerMember] = []

@@ -4,20 +4,20 @@ import KVBase
 
 /// An entry of the replicated log. Whether it succeeds is decided at apply, alike on every replica.
 public enum MetadataCommand: Hashable, Sendable {
-    /// Its comparisons are made when it is applied.
+    /// A transaction, whose comparisons are evaluated when it is applied.
     case transaction(MetadataTransaction)
     case grantLease(ttl: Nanoseconds)
-    /// Ends a lease, revoked or run out; only the leader's clock says which leases have.
+    /// Ends a lease that was revoked or has expired. Only the leader's clock decides expiry.
     case endLease(LeaseID)
-    /// A new controller under a new replica id.
+    /// Adds a controller under a new replica ID.
     case admit(name: String, address: String)
     /// Records that the controller's disk holds its identity.
     case joined(ReplicaID)
-    /// The controller listens elsewhere now.
+    /// Changes the controller's address.
     case moved(ReplicaID, address: String)
-    /// The controller shall leave the group.
+    /// Starts the controller's removal from the group.
     case dismiss(ReplicaID)
-    /// The controller has left the group.
+    /// Deletes the roster entry of a controller that has left the group.
     case forget(ReplicaID)
 }
 

@@ -6,9 +6,9 @@ import ReplicationCore
 /// The state machine of the metadata group. Two replicas that applied the same entries hold equal
 /// images, except for the deadlines of leases and the history for watches, which are each replica's own.
 public struct MetadataImage: Sendable {
-    /// Everything up to here is applied.
+    /// The position of the last applied log entry.
     public internal(set) var position: LogPosition
-    /// As of `position`.
+    /// The Raft membership as of `position`.
     public internal(set) var membership: Membership
     public internal(set) var roster: ControllerRoster
     public internal(set) var state: RevisionedState
@@ -36,7 +36,7 @@ public struct MetadataImage: Sendable {
             state: state)
     }
 
-    /// Names a further member of a group that is being founded.
+    /// Adds another initial member to a new group, and returns its replica ID.
     public mutating func admit(name: String, address: String) throws(DatabaseError) -> ReplicaID {
         try roster.admit(name: name, address: address)
     }
@@ -49,7 +49,7 @@ public struct MetadataImage: Sendable {
         return image
     }
 
-    /// Position, membership, roster, state.
+    /// Encodes the position, the membership, the roster and the state, in this order.
     public func encode(into writer: inout ByteWriter) {
         writer.write(position.index)
         writer.write(position.term)

@@ -3,6 +3,7 @@
 
 import KVBase
 
+/// Runs one migration as a state machine, whose effects the caller performs.
 public struct MetadataMigration {
     public enum Phase: String, Sendable {
         /// Every reachable controller tests the target. Nothing has changed yet.
@@ -39,28 +40,29 @@ public struct MetadataMigration {
 
     public enum Event: Sendable {
         case check(peers: [Participant], backupProblem: String?)
-        /// On success, the name of the controller that answered.
+        /// A controller has tested the target. On success, the result is the name that it reported.
         case checked(Participant, Result<String, DatabaseError>)
         case begin(isActive: Bool, leadership: UInt64?)
         case leadershipChanged(UInt64?)
-        /// `wallClock`: milliseconds since 1970.
+        /// The frozen state was read. `wallClock` is in milliseconds since 1970.
         case read(RevisionedState, wallClock: UInt64)
         case copiedToEtcd
         case digested(String)
         case prepared(Participant, Result<(records: Int, digest: String), DatabaseError>)
-        /// Nil if the backup has caught up, or there is none.
+        /// The backup was polled. `obstacle` is nil if it has caught up, or if there is no backup.
         case backupPolled(obstacle: String?)
         case committed
-        /// An effect failed whose event carries no result.
+        /// An effect failed, and has no event of its own to report the error.
         case failed(DatabaseError)
     }
 
     public enum Effect {
         case checkTarget(Participant)
-        /// After a success, `.begin` starts the migration.
+        /// Reports the result of the checks. After a success, `.begin` starts the migration.
         case reportCheck(Result<Void, DatabaseError>)
         case freeze(reason: DatabaseError)
-        /// The read must be ordered after the revocations and all earlier mutations.
+        /// Revokes the leases and reads the state. The read must be ordered after the revocations and all earlier
+        /// mutations.
         case read(afterRevoking: [LeaseID])
         case copyToEtcd(RevisionedState, MetadataMove)
         case digest(RevisionedState, MetadataMove)
@@ -92,9 +94,9 @@ public struct MetadataMigration {
     public let own: Participant
     public private(set) var phase = Phase.check
     public private(set) var failure: DatabaseError?
-    /// The number to copy; 0 before the copy phase.
+    /// The number of records to copy, which is 0 before the copy phase.
     public private(set) var records = 0
-    /// The share of `records` that stands for the replicas staged so far.
+    /// The progress of staging the replicas, scaled to `records`.
     public private(set) var recordsPrepared = 0
     /// Controllers that are known to be down.
     public private(set) var absent: [String] = []

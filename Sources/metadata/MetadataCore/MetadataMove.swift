@@ -16,7 +16,7 @@ public enum MetadataBackendKind: UInt8, Sendable, CustomStringConvertible {
 /// The record of the metadata's last migration. It is the old store's last mutation and closes it.
 /// The new store has it from the start, at the same revision, and is open because it is named.
 public struct MetadataMove: Hashable, Sendable {
-    /// A controller of the group that keeps the metadata from now on.
+    /// A controller of the embedded group to which the metadata migrates.
     public struct Member: Hashable, Sendable {
         public var replica: ReplicaID
         public var name: String
@@ -34,13 +34,13 @@ public struct MetadataMove: Hashable, Sendable {
     public static let key = Bytes("controller/home".utf8)
     private static let version: UInt8 = 1
 
-    /// Generated per attempt, to distinguish it from the remains of earlier ones.
+    /// The migration's ID, generated per attempt to distinguish it from the remains of earlier ones.
     public var id: UInt64
     public var to: MetadataBackendKind
     /// The revision of this record, which is the last one of the old store.
     public var revision: Revision
     public var cluster: UInt64
-    /// Wall clock in milliseconds since 1970.
+    /// When the migration happened, in milliseconds since 1970.
     public var at: UInt64
     /// The caller who requested the migration.
     public var caller: String
@@ -65,7 +65,8 @@ public struct MetadataMove: Hashable, Sendable {
         self.members = members
     }
 
-    /// Version 1, form 1, id 8, revision 8, cluster 8, at 8, caller, endpoints, prefix, members.
+    /// Encodes the version (1 byte), the target backend (1), then id, revision, cluster and time (8 each), the caller,
+    /// the endpoints, the prefix and the members.
     public func encode() -> Bytes {
         var writer = ByteWriter()
         writer.write(Self.version)
@@ -115,7 +116,7 @@ public struct MetadataMove: Hashable, Sendable {
 }
 
 extension RevisionedState {
-    /// The last move of this metadata; nil when it never moved. Throws when the record cannot be read.
+    /// Returns the last migration of this metadata, or nil if there was none. Throws if its record cannot be read.
     public func move() throws(DatabaseError) -> MetadataMove? {
         guard let record = get(MetadataMove.key) else { return nil }
         return try MetadataMove(record.value)
@@ -158,7 +159,7 @@ extension MetadataImage {
 public enum MetadataStartAction: Hashable, Sendable {
     /// The metadata never moved, so the settings decide.
     case configured
-    /// The metadata is in etcd below the move's prefix.
+    /// Use etcd, with the migration's prefix.
     case etcd(MetadataMove)
     /// Use this controller's copy of the group that the migration created, adopting it if needed.
     case embedded(MetadataMove, adopts: Bool)

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// One step of the store, as the log holds it. Applying the same mutations in the same order to the
-/// same state gives the same state.
+/// One change to the store, as it is logged. Applying the same mutations in the same order to the same state gives the
+/// same result.
 public enum MetadataMutation: Hashable, Sendable {
     /// Changes under one new revision.
     case changes([MetadataChange])

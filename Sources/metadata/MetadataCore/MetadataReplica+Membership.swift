@@ -11,9 +11,9 @@ struct MembershipWork: Sendable {
     static let interval = Nanoseconds.milliseconds(100)
     /// The pause after the Raft core has refused a change.
     static let pause = Nanoseconds.milliseconds(500)
-    /// A learner this close to the end becomes a voter.
+    /// A learner becomes a voter once it lags by at most this many entries.
     static let lagMax: UInt64 = 64
-    /// A controller heard of within this time is live.
+    /// A controller counts as live if it has responded within this time.
     static let silenceMax = Nanoseconds.milliseconds(1_000)
 
     var lookAt = Instant.origin

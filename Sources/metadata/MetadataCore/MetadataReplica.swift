@@ -10,7 +10,8 @@ import ReplicationCore
 public enum MetadataReplicaEvent: Sendable {
     /// An event for the Raft core. Snapshots arrive through `installed` instead.
     case replication(Event)
-    /// Requests in order; each is answered once, in this order, among reads and keep-alives too.
+    /// Submits commands. Each gets one response, in the order of submission, which also holds across reads and
+    /// keep-alives.
     case submit([(token: UInt64, command: MetadataCommand)])
     /// Completes with `.done` once the state includes everything submitted before it, and
     /// everything that any leader acknowledged before it was requested.
@@ -22,29 +23,30 @@ public enum MetadataReplicaEvent: Sendable {
     case welcomed(ReplicaID)
 }
 
-/// What a step wants done, in the order of the fields.
+/// The effects of a step, which must be performed in the order of the fields.
 public struct MetadataEffects: Sendable {
     public var persists: [Persist] = []
     public var messages: [(to: ReplicaID, message: Message)] = []
-    /// Followers that need an image: send one, then `.snapshotSent`.
+    /// The followers that need a snapshot. The caller sends one to each, and then reports `.snapshotSent`.
     public var snapshotsNeeded: [ReplicaID] = []
     /// The events of the revisions that this step applied.
     public var events: [MetadataEvent] = []
     public var responses: [(token: UInt64, result: Result<MetadataResponse, MetadataError>)] = []
     /// The state was replaced as a whole: there are no events for what changed.
     public var isStateReplaced = false
-    /// The controllers to send their replica id. Set only while no other leader can exist.
+    /// The new controllers that must be sent their replica ID. Set only while no other leader can exist.
     public var welcomes: [ControllerMember] = []
     /// Role, term, known leader or `isServing` changed.
     public var roleChanged = false
-    /// The log holds what this program cannot read: the replica must stop.
+    /// Set if the log holds an entry that this program cannot read. The replica must then stop.
     public var failure: DatabaseError?
 
     public init() {}
 }
 
+/// One controller's replica of the metadata group.
 public struct MetadataReplica: Sendable {
-    /// The one group of controllers.
+    /// The group ID of the controllers' only Raft group.
     public static let group = GroupID(1)
     /// The most requests that may be pending.
     public static let pendingMax = 100_000
@@ -58,7 +60,7 @@ public struct MetadataReplica: Sendable {
         case unasked
         /// The read was passed to the core, and must see at least this index.
         case asked(LogIndex)
-        /// May be answered once this is applied.
+        /// The read may complete once this index is applied.
         case readable(LogIndex)
         case ended(Result<MetadataResponse, MetadataError>)
     }
@@ -70,7 +72,7 @@ public struct MetadataReplica: Sendable {
 
     public internal(set) var core: Replica
     public internal(set) var image: MetadataImage
-    /// In order of submission.
+    /// The requests without a response, in the order of submission.
     var pending: [Pending] = []
     /// The term that `pending` belongs to; none when this replica does not lead.
     var leadingTerm = Term.none
@@ -78,10 +80,10 @@ public struct MetadataReplica: Sendable {
     /// The leases whose end has been proposed but not applied.
     var endingLeases: [LeaseID] = []
     var memberships = MembershipWork()
-    /// The newest entry that was applied, and since when none has followed it though some wait.
+    /// The newest applied entry, and since when later entries have waited without being applied.
     private var newest: (applied: LogIndex, at: Instant)
 
-    /// `restored` is what the log held above `image`.
+    /// `restored` is the state recovered from the log, whose entries follow `image`.
     public init(
         id: ReplicaID, image: MetadataImage, restored: RestoredState, tuning: Tuning,
         seed: UInt64, now: Instant
@@ -104,10 +106,10 @@ public struct MetadataReplica: Sendable {
 
     public var id: ReplicaID { core.id }
     public var isLeader: Bool { core.role == .leader }
-    /// Leads, and has applied everything that earlier leaders committed.
+    /// Whether this replica leads, and has applied everything that earlier leaders committed.
     public var isServing: Bool { isLeader && servingTerm == core.term }
 
-    /// Whether no other leader can exist at `now`, so that this replica speaks for the cluster.
+    /// Whether no other leader can exist at `now`, so that this replica's state is authoritative.
     public func isAlone(at now: Instant) -> Bool { isServing && core.canServeReads(at: now) }
 
     /// Whether applying has stalled, because entries are not durable here or on a majority.
@@ -219,7 +221,7 @@ public struct MetadataReplica: Sendable {
 
     // MARK: The core
 
-    /// Steps the core and carries out what it says here.
+    /// Passes an event to the Raft core, and handles its effects.
     mutating func run(_ event: Event, now: Instant, into effects: inout MetadataEffects) {
         var out = Effects()
         core.step(event, now: now, into: &out)

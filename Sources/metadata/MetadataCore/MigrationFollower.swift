@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// A controller's position in the backend that it currently uses.
+/// Makes one controller's decisions about a migration, from its copy of the metadata in the current backend.
 public struct MigrationFollower {
     private static let mirrorTimeout = Nanoseconds.seconds(10)
     /// Time for followers to learn that the marker is committed.
@@ -67,7 +67,7 @@ public struct MigrationFollower {
         }
     }
 
-    /// The old group's leader stays until its live followers have the marker, within limits.
+    /// Whether the old group's leader may restart. It waits a bounded time for its live followers to get the marker.
     public static func mayLeaderRestart(waited: Nanoseconds, hasLaggingFollower: Bool) -> Bool {
         waited >= (hasLaggingFollower ? handoverMax : handoverMin)
     }

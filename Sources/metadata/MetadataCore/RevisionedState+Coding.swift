@@ -3,8 +3,9 @@
 import KVBase
 
 extension RevisionedState {
-    /// Revision 8, highest lease 8, leases (count 4; id 8, ttl 8), record count 8, records (key; a
-    /// value of create revision 8, mod revision 8, lease 8 and the bytes). No history.
+    /// Encodes the state without its history: the revision (8 bytes), the highest lease (8), the leases (count 4; ID 8
+    /// and TTL 8 each), the record count (8), and each key with a value of create revision (8), mod revision (8), lease
+    /// (8) and content.
     public func encode(into writer: inout ByteWriter) {
         writer.write(revision)
         writer.write(leaseHighest)

@@ -17,7 +17,7 @@ extension RevisionedState {
             revision: Revision(1), records: [record], leases: [], leaseHighest: .none, now: .origin)
     }
 
-    /// Nil at format version 1.
+    /// The record of the finalized format version, which is nil at version 1.
     public var formatMarker: FormatVersionMarker? {
         self.get(FormatVersionMarker.key).flatMap { try? FormatVersionMarker($0.value) }
     }

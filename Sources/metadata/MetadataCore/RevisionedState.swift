@@ -11,18 +11,18 @@ public struct RevisionedState: Sendable {
         public var id: LeaseID
         public var ttl: Nanoseconds
         public var deadline: Instant
-        /// Keys attached, sorted.
+        /// The keys attached to the lease, sorted.
         public var keys: [Bytes]
     }
 
     /// The header before each value: create revision, mod revision and lease.
     private static let headerByteCount = 24
-    /// Changes kept before the older half of the events is dropped.
+    /// Once the history has this many changes, the older half of its events is dropped.
     public static let historyChangesMax = 50_000
 
     public private(set) var revision: Revision = .none
     public private(set) var records = SortedMap()
-    /// Sorted by id.
+    /// The leases, sorted by ID.
     public private(set) var leases: [Lease] = []
     public private(set) var leaseHighest: LeaseID = .none
     private(set) var history: [MetadataEvent] = []
@@ -135,7 +135,7 @@ public struct RevisionedState: Sendable {
         return history[low...].compactMap { $0.cut(to: prefix) }
     }
 
-    /// Leases whose time has passed.
+    /// Returns the leases that have expired at `now`.
     public func expiredLeases(now: Instant) -> [LeaseID] {
         leases.filter { $0.deadline <= now }.map(\.id)
     }

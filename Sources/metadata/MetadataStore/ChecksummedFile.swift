@@ -1,10 +1,8 @@
-// Checksummed files: an 8-byte magic that ends in the format version, the payload, and a 4-byte
-// CRC32C of both.
-
 import Checksum
 import Glibc
 import KVBase
 
+/// Checksummed files: an 8-byte magic that ends in the format version, the payload, and a 4-byte CRC32C of both.
 enum ChecksummedFile {
     /// Decodes the content with `body`, which must read all of it. `magics` lists the known
     /// versions, newest last. Throws `.newer`, naming `location`, for a later one, and otherwise

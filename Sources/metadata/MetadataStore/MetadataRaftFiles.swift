@@ -18,7 +18,7 @@ public struct MetadataRaftIdentity: Hashable, Sendable {
     public var replica: ReplicaID
     /// The controller's name when the directory was created.
     public var name: String
-    /// Nil at format version 1.
+    /// The directory's format version marker, which is nil at version 1.
     public var mark: FormatVersionMarker?
 
     public init(cluster: UInt64, replica: ReplicaID, name: String, mark: FormatVersionMarker? = nil)
@@ -94,7 +94,7 @@ public final class MetadataRaftFiles: Sendable {
         try ReplicatedLog.refuseNewer(in: "\(directory)/log")
     }
 
-    /// Durable when it returns.
+    /// Replaces the identity file durably.
     public func write(_ identity: MetadataRaftIdentity) throws(DatabaseError) {
         var writer = ByteWriter()
         writer.write(identity.mark == nil ? Self.magic : Self.markedMagic)
@@ -132,9 +132,8 @@ public final class MetadataRaftFiles: Sendable {
 
     // MARK: Opening
 
-    /// Reads the replica back. Leases run again from `now`.
-    ///
-    /// Throws `.storageFailed` that names the file when something is damaged or missing.
+    /// Recovers the replica, and restarts its leases at `now`. Throws `.storageFailed`, naming the file, if one is
+    /// damaged or missing.
     public func open(
         _ identity: MetadataRaftIdentity, now: Instant,
         didSync: @escaping @Sendable (Nanoseconds) -> Void = { _ in }
@@ -179,8 +178,8 @@ public final class MetadataRaftFiles: Sendable {
 
     // MARK: Snapshots
 
-    /// Makes `image` a durable snapshot and removes older ones; returns its length in bytes. On any
-    /// thread, one at a time.
+    /// Stores `image` as a durable snapshot, removes older ones, and returns its length in bytes. Calls may come from
+    /// any thread, but not concurrently.
     public func write(_ image: MetadataImage) throws(DatabaseError) -> Int {
         try write(encoded: Self.encode(image), index: image.position.index)
     }
@@ -207,7 +206,7 @@ public final class MetadataRaftFiles: Sendable {
         return bytes.count
     }
 
-    /// The bytes of a snapshot, in a file as on the network: magic 8, image, CRC32C of all before 4.
+    /// Encodes a snapshot for a file or the network: an 8-byte magic, the image, and a 4-byte CRC32C of both.
     public static func encode(_ image: MetadataImage) -> Bytes {
         var writer = ByteWriter(
             reserving: image.state.records.byteCount + image.state.records.count * 16 + 4_096)

@@ -24,15 +24,14 @@ public protocol MetadataStore: AnyObject {
     /// revision.
     func commit(_ transaction: MetadataTransaction, _ completion: @escaping Completion<Revision>)
 
-    /// The record of `key`, nil when there is none.
+    /// Reads the record of `key`, which is nil if there is none.
     func get(_ key: Bytes, _ completion: @escaping Completion<MetadataRecord?>)
 
     /// All records whose key starts with `prefix`, at the present revision.
     func range(prefix: Bytes, _ completion: @escaping Completion<MetadataSnapshot>)
 
-    /// Calls `handler` with every event whose revision is at least `from` and that touches `prefix`;
-    /// past ones first. Throws `.compacted` when some of them are forgotten. After a failure is
-    /// delivered the watch is over.
+    /// Calls `handler` with every event from revision `from` on that touches `prefix`, past ones first. Throws
+    /// `.compacted` if some of them are no longer available. A failure ends the watch.
     func watch(prefix: Bytes, from: Revision, _ handler: @escaping Completion<MetadataEvent>)
         throws(MetadataError) -> WatchID
     func cancel(_ watch: WatchID)

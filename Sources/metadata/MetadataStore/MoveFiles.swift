@@ -11,6 +11,7 @@ import MetadataCore
 import ReplicatedLog
 import ReplicationCore
 
+/// Records metadata migrations in a controller's data directory, and stages its replica for them.
 public struct MoveFiles: Sendable {
     private static let magic: UInt64 = 0x3130_454D_4F48_4B52  // "RKHOME01"
 
@@ -50,7 +51,7 @@ public struct MoveFiles: Sendable {
 
     // MARK: Copies of groups
 
-    /// Where this controller's metadata is; see `MetadataStartAction.find`. Changes nothing.
+    /// Returns which backend this controller must start with; see `MetadataStartAction.find`. Changes nothing.
     public func place(
         configured: MetadataBackendKind, prefix: String, name: String
     ) throws(DatabaseError) -> MetadataStartAction {
@@ -61,8 +62,7 @@ public struct MoveFiles: Sendable {
             hasIncoming: move.map { access(incoming($0) + "/identity", F_OK) == 0 } ?? false)
     }
 
-    /// Throws `.newer` when a later version wrote in the copy of a group that this controller is to use. Changes
-    /// nothing.
+    /// Throws `.newer` if a later release wrote the replica that this controller is about to use. Changes nothing.
     public func refuseNewer(in startAction: MetadataStartAction) throws(DatabaseError) {
         guard case .embedded(let move, adopts: true) = startAction else {
             return try MetadataRaftFiles.refuseNewer(in: quorum)
@@ -108,7 +108,7 @@ public struct MoveFiles: Sendable {
         return opened.image.state
     }
 
-    /// A name that is not taken.
+    /// Returns `wanted`, with a numeric suffix if that path already exists.
     private func aside(_ wanted: String) -> String {
         var name = wanted
         var number = 1

@@ -10,11 +10,11 @@ public protocol MetadataRaftOutlet: AnyObject {
     /// Writes to disk. Completion arrives as `.replication(.persisted(...))` in `handle`.
     func persist(_ persist: Persist)
     func send(_ message: Message, to replica: ReplicaID)
-    /// The follower needs the image: send it, then `.snapshotSent`.
+    /// Sends a snapshot to a follower. Completion must be reported with `.snapshotSent`.
     func sendImage(to replica: ReplicaID)
-    /// Tell a new controller which replica it is.
+    /// Sends a new controller its replica ID.
     func welcome(_ member: ControllerMember)
-    /// Role, leader or readiness changed.
+    /// Called when the role, the leader or the readiness has changed.
     func roleChanged()
     func storeFailed(_ error: DatabaseError)
 }
@@ -30,9 +30,9 @@ public final class RaftMetadataStore: MetadataStore {
     private let clock: () -> Instant
     private unowned let outlet: any MetadataRaftOutlet
     private var tokensIssued: UInt64 = 0
-    /// Requests since the last flush.
+    /// The requests submitted since the last flush.
     private var submitted: [(token: UInt64, command: MetadataCommand)] = []
-    /// For look-up only.
+    /// The completions of pending requests, by token.
     private var completions: [UInt64: (Result<MetadataResponse, MetadataError>) -> Void] = [:]
     /// The responses and events that wait to be delivered, in order.
     private var ready: [() -> Void] = []
@@ -60,7 +60,7 @@ public final class RaftMetadataStore: MetadataStore {
         deliver()
     }
 
-    /// The disk failed, or the log cannot be read: everything ends.
+    /// Fails the store permanently, after a disk failure or an unreadable log entry.
     public func fail(_ error: DatabaseError) {
         guard failure == nil else { return }
         failure = error
@@ -232,6 +232,6 @@ public final class RaftMetadataStore: MetadataStore {
         submit(.endLease(lease)) { completion($0.map { _ in }) }
     }
 
-    /// Leases end with the replica's own ticks.
+    /// Advances the replica's timers, which also expires leases.
     public func tick(now: Instant) { handle(.replication(.tick)) }
 }

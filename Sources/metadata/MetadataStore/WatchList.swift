@@ -18,7 +18,7 @@ public final class WatchList {
 
     public init() {}
 
-    /// A new watch of the keys below `prefix`.
+    /// Adds a watch of the keys that begin with `prefix`.
     public func add(prefix: Bytes, _ handler: @escaping Handler) -> WatchID {
         issued += 1
         watches.append(Watch(id: WatchID(issued), prefix: prefix, handler: handler))
@@ -37,7 +37,7 @@ public final class WatchList {
         watches.first { $0.id == id }?.handler(.success(event))
     }
 
-    /// Ends all watches, and returns their handlers, which must still be told the reason.
+    /// Ends all watches, and returns their handlers, to which the caller must deliver the reason.
     public func end() -> [Handler] {
         defer { watches.removeAll() }
         return watches.map(\.handler)

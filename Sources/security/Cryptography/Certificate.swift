@@ -10,18 +10,18 @@ public final class Certificate: @unchecked Sendable {
     /// The underlying OpenSSL `X509`.
     let certificate: OpaquePointer
     public let der: Bytes
-    /// SubjectPublicKeyInfo, DER.
+    /// The public key, as SubjectPublicKeyInfo in DER.
     public let publicKey: Bytes
-    /// Nil when it names none, or more than one. URIs of other schemes are ignored.
+    /// The identity in the certificate's URI, or nil unless it has exactly one. URIs of other schemes are ignored.
     public let identity: Identity?
     /// Names and addresses at which clients may reach its holder, as `Signer` writes them.
     public let hosts: [String]
     /// The serial number, or 0 if it is longer than those of `CertificateSerial`.
     public let serial: UInt64
-    /// From when until when it is valid, in seconds since 1970.
+    /// The validity period, in seconds since 1970.
     public let validity: ClosedRange<Int64>
 
-    /// Nil when its times cannot be read, or its key is of a kind that this OpenSSL does not know.
+    /// Takes ownership of an OpenSSL `X509`. Fails if its times are unreadable, or OpenSSL does not know its key type.
     init?(taking certificate: OpaquePointer) {
         self.certificate = certificate
         der = derBytes { i2d_X509(certificate, $0) }
@@ -69,14 +69,14 @@ public final class Certificate: @unchecked Sendable {
 
     var isAuthority: Bool { X509_check_ca(certificate) != 0 }
 
-    /// Whether its holder may both dial and accept.
+    /// Whether the certificate permits both client and server authentication.
     public var isForBothSides: Bool {
         [X509_PURPOSE_SSL_CLIENT, X509_PURPOSE_SSL_SERVER].allSatisfy {
             X509_check_purpose(certificate, $0, 0) == 1
         }
     }
 
-    /// Whether `authority` has signed it, whatever the time is.
+    /// Whether `authority` signed this certificate. Validity periods are ignored.
     public func isSigned(by authority: Certificate) -> Bool {
         defer { ERR_clear_error() }
         return X509_check_issued(authority.certificate, certificate) == X509_V_OK

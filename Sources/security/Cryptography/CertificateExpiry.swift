@@ -1,9 +1,8 @@
-// When certificates end to be valid (RFC 5280, section 4.1.2.5), by OpenSSL.
-
 import COpenSSL
 import Glibc
 import KVBase
 
+/// Reads the expiry of certificates (RFC 5280, section 4.1.2.5) with OpenSSL.
 public enum CertificateExpiry {
     /// The earliest end of validity of the certificates in a PEM file, in seconds since 1970; nil when
     /// there is none in it, or one that cannot be read.

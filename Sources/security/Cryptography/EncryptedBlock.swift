@@ -1,8 +1,7 @@
-// AES-256 in Galois/Counter Mode (NIST SP 800-38D), by OpenSSL: for what is stored where others can read it.
-
 import COpenSSL
 import KVBase
 
+/// AES-256 in Galois/Counter Mode (NIST SP 800-38D), by OpenSSL: for data in storage that others can read.
 public enum EncryptedBlock {
     public static let keyByteCount = 32
     /// The size of the authentication tag that encryption appends.

@@ -6,13 +6,14 @@
 public struct Issuers: Sendable {
     /// The trusted authorities, and the known intermediates below them.
     public private(set) var current: [Certificate] = []
-    /// Known ones that lead to no trusted authority any more.
+    /// The known CAs from which no chain leads to a trusted CA any more.
     public private(set) var former: [Certificate] = []
     private var trust = TrustStore([])
 
     public init(trusted: [Certificate] = []) { update(trusted: trusted, intermediates: []) }
 
-    /// Earlier ones are remembered: others keep their intermediate when this daemon gets another.
+    /// Replaces the trusted CAs and adds intermediates. Earlier intermediates are retained, because other daemons may
+    /// still use them.
     public mutating func update(
         trusted: [Certificate], intermediates: [Certificate], cluster: ClusterBinding? = nil
     ) {
@@ -28,7 +29,7 @@ public struct Issuers: Sendable {
         (current, former) = (found, rest.filter { !keys.contains($0.publicKey) })
     }
 
-    /// Nil if a TLS handshake would accept this client certificate. `now`: in seconds since 1970.
+    /// Returns why a TLS handshake would reject this client certificate, or nil. `now` is in seconds since 1970.
     func verify(client certificate: Certificate, now: UInt64) -> TrustStore.Failure? {
         trust.verify(
             certificate, intermediates: current, at: .secondsSince1970(now), asClient: true)

@@ -3,7 +3,7 @@
 import COpenSSL
 import KVBase
 
-/// The newest reason in the thread's queue of errors, which is empty afterwards.
+/// Returns the newest reason in this thread's OpenSSL error queue, and clears the queue.
 func openSSLReason() -> String {
     var reason = "no reason given"
     while true {
@@ -26,7 +26,7 @@ func digest(for key: OpaquePointer?) -> OpaquePointer? {
     return EVP_PKEY_get_default_digest_nid(key, &usual) > 0 ? EVP_sha256() : nil
 }
 
-/// The DER form that `encode` writes, as the functions `i2d_...` do.
+/// Returns the DER that `encode`, an `i2d_...` function, writes.
 func derBytes(_ encode: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> Bytes {
     let count = Int(encode(nil))
     precondition(count > 0, "internal error: OpenSSL cannot serialize its own object")

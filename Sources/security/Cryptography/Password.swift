@@ -1,8 +1,7 @@
-// Stores passwords as scrypt hashes (RFC 7914), which make every guess as costly as a login.
-
 import COpenSSL
 import KVBase
 
+/// Stores passwords as scrypt hashes (RFC 7914), which make every guess as costly as a login.
 public enum Password {
     private static let costBits: UInt8 = 14
     /// The highest accepted cost, which takes 32 MiB for each password check.
@@ -10,16 +9,17 @@ public enum Password {
     private static let blockSize: UInt64 = 8
     private static let saltByteCount = 16
     private static let hashByteCount = 32
-    /// 16 MiB are needed; OpenSSL wants to be allowed a little more.
+    /// The memory limit passed to scrypt, which leaves a margin above what the highest cost needs.
     private static let memoryMax: UInt64 = 64 << 20
 
-    /// Cost in bits 1, salt 16, hash 32. Takes some 50 ms and 16 MiB: not on an event loop.
+    /// Hashes a password into a verifier: the cost (1 byte), a salt (16) and the hash (32). It takes about 50 ms and 16
+    /// MiB, so never call it on an event loop.
     public static func verifier(of password: Bytes) -> Bytes {
         let salt = SecureRandom.bytes(saltByteCount)
         return [costBits] + salt + hash(password, salt, costBits)
     }
 
-    /// Whether `verifier` wrote it, or could have.
+    /// Whether `bytes` is a well-formed verifier.
     public static func isVerifier(_ bytes: Bytes) -> Bool {
         bytes.count == 1 + saltByteCount + hashByteCount && (1...costBitsMax).contains(bytes[0])
     }

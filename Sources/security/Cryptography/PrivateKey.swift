@@ -68,7 +68,7 @@ public final class PrivateKey: @unchecked Sendable {
         PEM.write { PEM_write_bio_PKCS8PrivateKey($0, key, nil, nil, 0, nil, nil) }
     }
 
-    /// SubjectPublicKeyInfo, DER.
+    /// The public key, as SubjectPublicKeyInfo in DER.
     public var publicKey: Bytes { derBytes { i2d_PUBKEY(key, $0) } }
 
     /// A PKCS #10 request in DER, which proves that the requester has the key.

@@ -3,8 +3,8 @@
 import KVBase
 import SecurityCore
 
-/// One or more concatenated secrets, newest last. There are several during rotation to a CA derived
-/// from a new secret.
+/// Derives CAs from the root secret, which consists of one or more concatenated secrets, newest last. There are several
+/// during a rotation to a CA with a new secret.
 public enum RootSecret {
     public static let secretByteCount = 32
 

@@ -1,8 +1,7 @@
-// SHA-1 (FIPS 180-4), by OpenSSL: for the names of scripts and `redis.sha1hex`, not for security.
-
 import COpenSSL
 import KVBase
 
+/// SHA-1 (FIPS 180-4), by OpenSSL: for the names of scripts and `redis.sha1hex`, not for security.
 public enum SHA1 {
     /// The size of a digest.
     public static let byteCount = 20

@@ -1,8 +1,7 @@
-// SHA-256 (FIPS 180-4), by OpenSSL.
-
 import COpenSSL
 import KVBase
 
+/// SHA-256 (FIPS 180-4), by OpenSSL.
 public enum SHA256 {
     /// The size of a digest.
     public static let byteCount = 32

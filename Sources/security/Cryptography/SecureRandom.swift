@@ -1,8 +1,7 @@
-// Cryptographically secure random bytes.
-
 import COpenSSL
 import KVBase
 
+/// Cryptographically secure random bytes.
 public enum SecureRandom {
     public static func bytes(_ count: Int) -> Bytes {
         Bytes(unsafeUninitializedCapacity: count) { buffer, written in
@@ -18,8 +17,9 @@ public enum SecureRandom {
     }
 }
 
+/// Comparison and authentication of secret bytes.
 public enum SecureBytes {
-    /// Compares in a time that tells nothing about where they differ.
+    /// Compares in constant time, so that timing does not reveal where the bytes differ.
     public static func areEqual(_ a: Bytes, _ b: Bytes) -> Bool {
         a.count == b.count && CRYPTO_memcmp(a, b, a.count) == 0
     }

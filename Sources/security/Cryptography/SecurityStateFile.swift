@@ -4,6 +4,7 @@
 import KVBase
 import SecurityCore
 
+/// Encodes and decodes the file that holds the security state.
 public enum SecurityStateFile {
     private static let magic: UInt64 = 0x3130_5453_5254_4B52  // "RKTRST01"
 
@@ -16,7 +17,8 @@ public enum SecurityStateFile {
         return writer.take()
     }
 
-    /// `path` is for messages. Throws `.newer` when a later version wrote it, else `.damaged`.
+    /// Decodes the file, naming `path` in errors. Throws `.newer` if a later release wrote it, and `.damaged` if it is
+    /// corrupt.
     public static func decode(
         _ bytes: Bytes, from path: String
     ) throws(DatabaseError) -> SecurityState {

@@ -7,14 +7,14 @@
 import KVBase
 import SecurityCore
 
+/// Creates and verifies the value of the `Authorization` header.
 public enum SignedAuthorization {
     private static let scheme = "Rangekeeper "
     /// The allowed difference between the two sides' clocks, including the time in transit.
     public static let secondsMax: UInt64 = 60
 
-    /// The value of the field. `method`: in capitals; `path`: without the query. `now`: in seconds since 1970.
-    ///
-    /// Precondition: `certificate` is of `key`.
+    /// Returns the header's value. `method` is in capitals, `path` excludes the query, and `now` is in seconds since
+    /// 1970. `certificate` must belong to `key`.
     public static func make(
         _ method: String, _ path: String, _ certificate: Certificate, _ key: PrivateKey, now: UInt64
     ) -> String {

@@ -34,9 +34,8 @@ public struct Signer: Sendable {
         return vouched
     }
 
-    /// Names the holder of `publicKey` (SubjectPublicKeyInfo, DER). `validity` in seconds since 1970.
-    ///
-    /// Precondition: `publicKey` is one.
+    /// Issues a certificate for `identity`. `publicKey` must be a valid SubjectPublicKeyInfo in DER, and `validity` is
+    /// in seconds since 1970.
     public func sign(
         _ identity: Identity, publicKey: Bytes, serial: UInt64, validity: ClosedRange<Int64>
     ) -> Certificate {
@@ -45,9 +44,7 @@ public struct Signer: Sendable {
             issuer: certificate, key: key)
     }
 
-    /// For clients, who look for the host name or address that they connect to.
-    ///
-    /// Precondition: `hosts` are all right by `isHost`.
+    /// Issues a certificate for clients that verify the host name or address. All `hosts` must satisfy `isHost`.
     public func sign(
         hosts: [String], publicKey: Bytes, serial: UInt64, validity: ClosedRange<Int64>
     ) -> Certificate {
@@ -56,7 +53,7 @@ public struct Signer: Sendable {
             issuer: certificate, key: key)
     }
 
-    /// Whether a certificate can name it: an address, or a host name, of which the first part may be `*`.
+    /// Whether `text` is an address or a host name, whose first label may be `*`.
     public static func isHost(_ text: String) -> Bool {
         if isAddress(text) { return true }
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)

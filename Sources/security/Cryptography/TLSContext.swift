@@ -9,12 +9,12 @@ public final class TLSContext: @unchecked Sendable {
         case dials
         /// Accepts any server, in order to inspect its certificate. It authenticates nothing.
         case dialsAnybody
-        /// With `asks`, requests an optional client certificate. The owner judges clients without
-        /// one.
+        /// A server. With `asks`, it requests an optional client certificate, and the caller decides about clients
+        /// without one.
         case accepts(asks: Bool)
     }
 
-    /// Raw values are those of settings.
+    /// A TLS protocol version. The raw values are its spellings in settings.
     public enum Version: String, CaseIterable, Sendable {
         case tls12 = "1.2"
         case tls13 = "1.3"

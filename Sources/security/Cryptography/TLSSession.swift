@@ -14,24 +14,24 @@ public final class TLSSession {
     @exclusivity(unchecked) private var hasReceived = false
     /// This side has sent its close_notify alert.
     @exclusivity(unchecked) private var hasEnded = false
-    /// After a fatal error OpenSSL must not be asked to read, write or shut down.
+    /// The fatal error, after which OpenSSL must not be asked to read, write or shut down.
     @exclusivity(unchecked) private var failure: DatabaseError?
     /// Records sent since this side last asked for new keys.
     @exclusivity(unchecked) var recordsSent = 0
     /// The handshake is complete, and data can be sent.
     @exclusivity(unchecked) public private(set) var isEstablished = false
-    /// The other side said that nothing more comes. A connection that ends without this was cut.
+    /// Whether the peer has sent close_notify. A connection that ends without it was truncated.
     @exclusivity(unchecked) public private(set) var hasPeerEnded = false
 
     /// AES-GCM allows 2^24.5 full records per key (RFC 8446, section 5.5). OpenSSL does not count them.
     static let recordsPerKey = 1 << 23
     private static let recordBytesMax = 16 << 10
-    /// Header, nonce and tag of TLS 1.2; TLS 1.3 needs less.
+    /// The most bytes that encryption adds to a record: the header, nonce and tag of TLS 1.2.
     private static let recordOverheadMax = 5 + 8 + 16
-    /// The most that a session keeps of what it received: a record that has not come whole.
+    /// The most received bytes that a session buffers, which is one incomplete record.
     public static let keptBytesMax = 17 << 10
 
-    /// `host`: what the other side's certificate must name, where the context does not say it.
+    /// `host` is the name that the peer's certificate must have, unless the context specifies one.
     public init(_ context: TLSContext, host: String? = nil) {
         self.context = context
         ERR_clear_error()
@@ -84,8 +84,8 @@ public final class TLSSession {
         }
     }
 
-    /// A value that only the two sides of this session know (RFC 8446, section 7.5): what is signed over it was meant for
-    /// this one. Precondition: `isEstablished`.
+    /// Returns a secret that only the two sides of this session share (RFC 8446, section 7.5). Signing it binds a
+    /// signature to the session. The session must be established.
     public func binding() -> Bytes {
         let label = "EXPORTER-rangekeeper"
         return Bytes(unsafeUninitializedCapacity: SHA256.byteCount) { buffer, written in
@@ -151,7 +151,7 @@ public final class TLSSession {
         return filled
     }
 
-    /// Precondition: `isEstablished`.
+    /// Encrypts `bytes` into the output. The session must be established.
     public func send(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         precondition(isEstablished, "cannot send data during the TLS handshake")
         if let failure { throw failure }
@@ -182,7 +182,7 @@ public final class TLSSession {
         recordsSent = 0
     }
 
-    /// Says that nothing more comes.
+    /// Sends close_notify.
     public func end() {
         guard isEstablished, !hasEnded, case nil = failure else { return }
         hasEnded = true
@@ -190,7 +190,7 @@ public final class TLSSession {
         clearErrors()
     }
 
-    /// Takes what is to be sent to the other side; empty when there is nothing.
+    /// Removes and returns the bytes to send to the peer, which may be empty.
     public func output() -> Bytes { wire.pointee.take() }
 
     /// `SSL_get_error` needs an empty error queue before each call. Checking is cheaper than clearing.
@@ -224,7 +224,7 @@ public final class TLSSession {
         }
     }
 
-    /// Nil when nothing but more bytes is needed.
+    /// Converts an OpenSSL status to an error, or to nil if OpenSSL only needs more input.
     private func error(of status: Int32) -> DatabaseError? {
         switch SSL_get_error(session, status) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return nil

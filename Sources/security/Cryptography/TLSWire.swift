@@ -6,16 +6,16 @@ import KVBase
 /// The buffers behind a session's BIO, which OpenSSL reaches by pointer. Its own memory BIO would
 /// copy all bytes again, and keep each connection's peak size.
 struct TLSWire {
-    /// What came and was not read yet; valid while `TLSSession.receive` runs.
+    /// The received bytes that OpenSSL has not read yet. They are valid only while `TLSSession.receive` runs.
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// What is to be sent.
+    /// The encrypted bytes to send.
     private var outgoing: Bytes = []
     /// Key updates in `incoming` so far.
     private var keyUpdates = 0
     /// Why the connection must end although OpenSSL would continue it.
     private(set) var violation: String?
 
-    /// Per read: a key update costs the receiver far more than data of the same size.
+    /// The most key updates accepted per read, since one costs the receiver far more than data of the same size.
     private static let keyUpdatesMax = 64
 
     mutating func beginRead(_ bytes: UnsafeRawBufferPointer) { (incoming, keyUpdates) = (bytes, 0) }
@@ -48,7 +48,7 @@ struct TLSWire {
         }
     }
 
-    /// For `SSL_set_bio`, which keeps it. The wire must live as long as the session.
+    /// Creates a BIO for `SSL_set_bio`, which takes ownership of it. The wire must live as long as the session.
     static func makeBIO(_ wire: UnsafeMutablePointer<TLSWire>) -> OpaquePointer {
         let bio = checked(BIO_new(method))
         BIO_set_data(bio, wire)
@@ -60,7 +60,7 @@ struct TLSWire {
         BIO_get_data(bio).assumingMemoryBound(to: TLSWire.self)
     }
 
-    /// Made once, never changed.
+    /// The BIO's callbacks, which are created once and never changed.
     nonisolated(unsafe) private static let method: OpaquePointer = {
         let method = checked(BIO_meth_new(BIO_TYPE_SOURCE_SINK, "bytes"))
         BIO_meth_set_read(method) { bio, target, count in

@@ -15,7 +15,7 @@ public struct ClusterBinding: Sendable {
         self.builtIn = builtIn
     }
 
-    /// `chain`: a verified `STACK_OF(X509)`, leaf first.
+    /// Whether the chain belongs to this cluster. `chain` is a verified `STACK_OF(X509)`, leaf first.
     fileprivate func allows(_ chain: OpaquePointer?) -> Bool {
         guard let leaf = OpaquePointer(OPENSSL_sk_value(chain, 0)),
             let anchor = OpaquePointer(OPENSSL_sk_value(chain, OPENSSL_sk_num(chain) - 1))

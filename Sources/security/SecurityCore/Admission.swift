@@ -6,9 +6,9 @@ import KVBase
 public struct AdmissionRequest: Hashable, Sendable {
     /// The requester's kind of credential. Raw values are part of the wire format.
     public enum Credential: Hashable, Sendable {
-        /// A new daemon: number and secret of a `JoinToken`.
+        /// A new daemon presents the number and secret of a `JoinToken`.
         case token(number: UInt64, secret: Bytes)
-        /// A user.
+        /// A user presents a password.
         case password(Bytes)
         /// A possibly expired certificate for the same key, in DER. Replaying the request is
         /// useless without the private key.
@@ -19,7 +19,7 @@ public struct AdmissionRequest: Hashable, Sendable {
     }
 
     public var identity: Identity
-    /// PKCS #10, DER: the public key, signed by its own private key.
+    /// A PKCS #10 request in DER, which holds the public key and is signed with its private key.
     public var signingRequest: Bytes
     public var proof: Credential
     /// For routers only, the names and addresses to put in the certificate that clients see.

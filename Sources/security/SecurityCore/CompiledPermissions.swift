@@ -1,12 +1,11 @@
-// A user's permissions, compiled for the check on each command.
-
 import KVBase
 
+/// A user's permissions, compiled for the check on each command.
 public struct CompiledPermissions: Sendable {
     private struct Rule: Sendable {
-        /// What every match begins with.
+        /// The literal prefix of the rule's pattern.
         var beginning: Bytes
-        /// What follows that: nothing, anything, or what only the pattern knows.
+        /// What may follow the prefix: nothing, anything, or whatever the full pattern matches.
         var rest: Rest
         var permissions: TablePermissions
 
@@ -48,7 +47,7 @@ public struct CompiledPermissions: Sendable {
         self.rules = compiled.filter { !everywhere.isSuperset(of: $0.permissions) }
     }
 
-    /// Whether all of `wanted` is allowed on `name`. Rules add up.
+    /// Whether all of `wanted` is allowed on `name`. The permissions of matching rules are additive.
     public func cover(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
         var missing = wanted.subtracting(everywhere)
         for rule in rules where !missing.isDisjoint(with: rule.permissions) {
@@ -61,7 +60,7 @@ public struct CompiledPermissions: Sendable {
         name.withUnsafeBytes { cover(wanted, on: $0) }
     }
 
-    /// Every name with one of `permissions` starts with one of these.
+    /// Returns prefixes that cover every name on which the user has one of `permissions`.
     public func prefixes(of permissions: TablePermissions) -> [Bytes] {
         guard everywhere.isDisjoint(with: permissions) else { return [[]] }
         return rules.filter { !$0.permissions.isDisjoint(with: permissions) }.map(\.beginning)

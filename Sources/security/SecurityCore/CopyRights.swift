@@ -10,8 +10,8 @@ public enum RecordScope: Equatable, Sendable {
 }
 
 extension SecurityState {
-    /// A user who could read the copy but not its source, if that forbids `caller` to make it. Admins and users who may
-    /// read the source are never forbidden: they could pass the records on anyway.
+    /// Returns a user who could read the copy but not its source, which forbids `caller` to make the copy. Nil for
+    /// admins and for callers who may read the source, since they could pass the records on anyway.
     public func unauthorizedReader(
         ofCopy copy: RecordScope, from source: RecordScope, by caller: User
     ) -> User? {

@@ -10,7 +10,7 @@ public struct FailedLogins: Sendable {
         public var count: Int
         public var user: String
         public var address: SocketAddress
-        /// `console` or `kvctl`.
+        /// The program used for the login: `console` or `kvctl`.
         public var tool: String
     }
 

@@ -2,10 +2,10 @@
 
 import KVBase
 
-/// What a certificate says of its holder, in one URI: `rangekeeper://node/node-7`. It names no address, since
-/// daemons move and who they are does not. The cluster follows from the CA, or from the certificate's subject.
+/// The holder of a certificate, which one URI names, such as `rangekeeper://node/node-7`. It has no address, because
+/// addresses change. The cluster follows from the CA, or from the certificate's subject.
 public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// Raw values stand in certificates.
+    /// The kind of holder. The raw values appear in certificates.
     public enum Kind: String, CaseIterable, Sendable {
         case node, router, controller
         /// A person or a program, whose permissions are in the cluster's `User` of that name.
@@ -15,7 +15,7 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
     public var kind: Kind
     public var name: String
 
-    /// `name`: see `isValidName`.
+    /// `name` must satisfy `isValidName`.
     public init(_ kind: Kind, _ name: String) {
         self.kind = kind
         self.name = name
@@ -23,7 +23,7 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
 
     private static let scheme = "rangekeeper://"
 
-    /// Nil for anything that `uri` would not write.
+    /// Parses the format that `uri` writes, and fails for any other.
     public init?(uri: String) {
         guard uri.hasPrefix(Self.scheme) else { return nil }
         let parts = uri.dropFirst(Self.scheme.count)
@@ -34,7 +34,7 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
         self.init(kind, String(parts[1]))
     }
 
-    /// Nil unless exactly one of a certificate's URIs has our scheme. Others, such as SPIFFE IDs, are ignored.
+    /// Fails unless exactly one of a certificate's URIs has our scheme. Others, such as SPIFFE IDs, are ignored.
     public init?(among uris: [String]) {
         let own = uris.filter { $0.lowercased().hasPrefix(Self.scheme) }
         guard own.count == 1 else { return nil }
@@ -43,11 +43,11 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
 
     public var uri: String { "\(Self.scheme)\(kind.rawValue)/\(name)" }
 
-    /// For people: `node node-7`.
+    /// The form for messages, such as `node node-7`.
     public var description: String { "\(kind.rawValue) \(name)" }
 
-    /// Letters, digits, `-`, `_`, `.`, `@` and `~` of ASCII, as many as a daemon's name may have: names stand in
-    /// URIs, logs and files.
+    /// Whether `name` has only ASCII letters, digits, `-`, `_`, `.`, `@` and `~`, and is no longer than a daemon's name
+    /// may be. Names appear in URIs, logs and files.
     public static func isValidName(_ name: String) -> Bool {
         !name.isEmpty && name.utf8.count <= Limits.daemonNameBytesMax
             && name.utf8.allSatisfy { byte in

@@ -2,8 +2,9 @@
 
 import KVBase
 
-/// `RKJ1.` followed by the base64url of: SHA-256 of the CA's public key 32, number 8, secret 16,
-/// CRC32C of all that 4. The metadata keeps a hash of the secret only.
+/// The credential with which a new daemon gets its certificate. Its text is `RKJ1.` and the base64url of the CA's
+/// fingerprint (32 bytes), a number (8), a secret (16) and their CRC32C (4). The metadata stores only a hash of the
+/// secret.
 public struct JoinToken: Hashable, Sendable {
     public static let fingerprintByteCount = 32
     public static let secretByteCount = 16
@@ -24,7 +25,7 @@ public struct JoinToken: Hashable, Sendable {
     private static let prefix = "RKJ1."
     private static let byteCount = fingerprintByteCount + 8 + secretByteCount + 4
 
-    /// `checksum`: CRC32C.
+    /// Returns the token's text. `checksum` must compute CRC32C.
     public func text(checksum: (Bytes) -> UInt32) -> String {
         var writer = ByteWriter(reserving: Self.byteCount)
         writer.writeRaw(fingerprint)
@@ -36,8 +37,7 @@ public struct JoinToken: Hashable, Sendable {
         return Self.prefix + Self.replacing("+/", by: "-_", in: text)
     }
 
-    /// Reads a token as people save it: with blanks, line ends, quotes or a byte order mark around and within it.
-    /// Throws `.invalidRequest` that says what is wrong.
+    /// Parses a token, ignoring white space, quotes and a byte order mark. Throws `.invalidRequest` with the cause.
     public init(_ text: String, checksum: (Bytes) -> UInt32) throws(DatabaseError) {
         let allowed = text.unicodeScalars.filter {
             $0.isASCII && !$0.properties.isWhitespace && $0 != "\"" && $0 != "'" && $0.value >= 32

@@ -28,7 +28,7 @@ public struct LoginThrottle: Sendable {
         var next: Instant
     }
 
-    /// For look-up only.
+    /// The recent failures of each source. Its iteration order must not affect results.
     private var records: [Source: Record] = [:]
 
     public init() {}

@@ -13,9 +13,9 @@ public struct PendingLogins<Connection: AnyObject> {
         let protectedUntil: Instant
     }
 
-    /// In order of arrival.
+    /// The connections, in the order of arrival.
     private var ids: [ObjectIdentifier] = []
-    /// Both for look-up only.
+    /// The state of each connection. Iterate over `ids` instead, whose order is deterministic.
     private var entries: [ObjectIdentifier: Entry] = [:]
     private var countByNetwork: [String: Int] = [:]
 
@@ -60,13 +60,14 @@ public struct PendingLogins<Connection: AnyObject> {
         countByNetwork[network] = countByNetwork[network].flatMap { $0 > 1 ? $0 - 1 : nil }
     }
 
-    /// Removes the oldest connection of the address that has most, so that a flood displaces its own connections.
+    /// Removes the oldest connection of the address that has the most, so that a flood displaces its own connections.
     public mutating func evict() -> Connection? {
         evict(among: Array(ids.prefix(Self.candidatesMax)))
     }
 
-    /// The same for a newcomer that can be refused instead. A protected connection gives way only if its address has
-    /// more than the newcomer's would have: otherwise a crowd could displace every login before it completes.
+    /// Like `evict()`, but for a new connection from `host` that can be refused instead. A protected connection is
+    /// evicted only if its address has more connections than `host` would have. Otherwise a crowd could displace every
+    /// login before it completes.
     public mutating func evict(for host: String, now: Instant) -> Connection? {
         let share = countByNetwork[LoginThrottle.network(of: host), default: 0] + 1
         let candidates = ids.prefix(Self.candidatesMax).filter { id in

@@ -37,7 +37,7 @@ public struct TablePermissions: OptionSet, Hashable, Sendable {
         ("read", .read), ("write", .write), ("create", .create), ("drop", .drop),
     ]
 
-    /// `read,write`, `all`; nil when a word is none of these.
+    /// Parses a list such as `read,write`, or `all`. Fails for an unknown word.
     public init?(_ text: some StringProtocol) {
         self = []
         for word in text.split(separator: ",") {
@@ -69,12 +69,12 @@ public struct AccessRule: Hashable, Sendable {
     }
 }
 
-/// A person or a program.
+/// The account of a person or a program.
 public struct User: Hashable, Sendable {
     /// Two can be valid at once, so that a password can be rotated while clients use the old one.
     public static let passwordsMax = 2
     public static let rulesMax = 128
-    /// The user of clients that name none.
+    /// The user whose permissions apply to clients that do not log in.
     public static let defaultName = "default"
 
     public var name: String

@@ -35,7 +35,7 @@ public struct SecurityDirectory: Sendable {
     public let paths: [String]
     private let operations: FileOperations
 
-    /// As `FileOperations.system`, but what it creates is for its owner alone.
+    /// Like `FileOperations.system`, but creates files that only their owner can access.
     public static let privateFiles: FileOperations = {
         var operations = FileOperations.system
         operations.create = { path in
@@ -52,10 +52,9 @@ public struct SecurityDirectory: Sendable {
 
     // MARK: Reading
 
-    /// Reads the directories' content, which may be empty. `remarks` has warnings for the operator;
-    /// if there are any, the directories differ and everything must be rewritten.
-    ///
-    /// Throws when something is there and cannot be read anywhere, and says what to do. Changes nothing.
+    /// Reads the directories' content, which may be empty, and changes nothing. `remarks` has warnings for the
+    /// operator; if there are any, the directories differ and everything must be rewritten. Throws, with the remedy, if
+    /// a file is damaged and no other directory has a key.
     public func read() throws(DatabaseError) -> (content: Content, remarks: [String]) {
         var found: [Content] = []
         var errors: [DatabaseError] = []
@@ -162,8 +161,8 @@ public struct SecurityDirectory: Sendable {
 
     // MARK: Writing
 
-    /// Replaces `files`, one after the other in the order of `File`: a certificate comes last, since with it everything
-    /// must be there. What `content` lacks is left as it is. Durable when it returns, in one directory at least.
+    /// Replaces `files` in the order of `File`. The certificate comes last, because its presence implies the others.
+    /// Files that `content` lacks are left unchanged. On return, they are durable in at least one directory.
     public func write(_ content: Content, _ files: Set<File>) throws(DatabaseError) {
         var isWritten = false
         var first: DatabaseError?
@@ -220,7 +219,7 @@ public enum RootSecretText {
         return Bytes(text.utf8)
     }
 
-    /// Nil for anything else than whole secrets, white space around them aside.
+    /// Parses the text, ignoring white space. Returns nil unless it consists of whole secrets.
     public static func decode(_ text: Bytes) -> Bytes? {
         let digits = text.filter { ![0x20, 0x09, 0x0A, 0x0D].contains($0) }
         guard !digits.isEmpty, digits.count % (2 * RootSecret.secretByteCount) == 0 else {

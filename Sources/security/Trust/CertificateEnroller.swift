@@ -7,8 +7,8 @@ import RPC
 import SecurityCore
 import WireProtocol
 
-/// Tries each controller until one responds for the cluster. Uses separate connections, which
-/// present no certificate and accept only controller certificates.
+/// Requests a certificate from each controller in turn until the active one responds. It uses separate connections,
+/// which present no certificate and accept only controller certificates.
 final class CertificateEnroller {
     enum Outcome {
         case admitted(Admission)
@@ -23,7 +23,7 @@ final class CertificateEnroller {
         /// The context by which controllers are authenticated.
         var context: TLSContext
         var controllers: [SocketAddress]
-        /// See `KeyringSettings`.
+        /// Whether to add this machine's address on the connection to the requested hosts.
         var namesOwnAddress: Bool
     }
 
@@ -52,8 +52,8 @@ final class CertificateEnroller {
         transport.security = self
     }
 
-    /// `completion` is called on the loop, not from within this call. Precondition: the application before it is over, and
-    /// this one names controllers.
+    /// Starts a request, and later calls `completion` on the loop. The previous request must have ended, and this one
+    /// must name controllers.
     func apply(_ application: Application, _ completion: @escaping (Outcome) -> Void) {
         precondition(self.application == nil)
         self.application = application

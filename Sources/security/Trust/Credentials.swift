@@ -17,7 +17,7 @@ public struct Credentials: Sendable {
     public internal(set) var state: SecurityState
     /// The CAs from `settings.files`, which are trusted besides those of `state`.
     var roots: [Certificate] = []
-    /// Follows `trusted` and the own chain, by `recordIssuers`.
+    /// The trusted CAs and this daemon's intermediates, as `recordIssuers` last found them.
     public private(set) var issuers = Issuers()
     /// The join token, or nil if there is none.
     var token: Result<JoinToken, DatabaseError>?
@@ -28,9 +28,9 @@ public struct Credentials: Sendable {
     /// Whether this daemon and a controller rejected each other's certificates, because one was
     /// revoked or the CA was rotated while the daemon was down.
     var isOutside = false
-    /// The controller's refusal of the renewal that followed. Only a join token helps then.
+    /// Why a controller refused the renewal that `isRejected` triggered. Only a join token helps then.
     private var dismissal: String?
-    /// A token that did not help while there was a certificate.
+    /// The number of a join token that failed while this daemon still had a certificate, and is not tried again.
     private var spentToken: UInt64?
     /// Whether host names were requested since the start. The signer may have omitted some.
     var hasAskedForHosts = false
@@ -38,7 +38,7 @@ public struct Credentials: Sendable {
     public var identity: Identity { settings.identity }
     public var certificate: Certificate? { content.chain.first }
 
-    /// Reads everything; blocking. Throws what keeps the daemon from starting, with what to do.
+    /// Reads all files, blocking. Throws, with the remedy, if the daemon cannot start.
     public init(_ settings: KeyringSettings) throws(DatabaseError) {
         self.settings = settings
         let read = try SecurityDirectory(settings.directories).read()
@@ -76,7 +76,7 @@ public struct Credentials: Sendable {
             mode: .require, dialsSecurely: true, authorities: Self.authorities(known))
     }
 
-    /// Wraps certificates as CAs of which nothing else is known.
+    /// Wraps certificates as CAs whose number and rotation phase are unknown.
     private static func authorities(_ certificates: ArraySlice<Certificate>)
         -> [CertificateAuthority]
     {
@@ -138,8 +138,8 @@ public struct Credentials: Sendable {
         return (key, chain, try certificates(files.authorities))
     }
 
-    /// A certificate that peers would refuse does not replace one that they accept. The CAs are
-    /// updated anyway, since one may have been removed for a reason.
+    /// Chooses between the reloaded certificate and the current one: a certificate that peers would refuse does not
+    /// replace one that they accept. The CAs are updated anyway, since one may have been removed for a reason.
     func usable(of read: Shown) -> (Shown, objection: String?) {
         let objection = Self.objection(to: read)
         guard objection != nil, let key = content.key else { return (read, objection) }
@@ -147,7 +147,7 @@ public struct Credentials: Sendable {
         return (Self.objection(to: kept) == nil ? kept : read, objection)
     }
 
-    /// Why a daemon with the same authorities would not take it now; nil when it would.
+    /// Returns why a daemon with the same CAs would reject the certificate now, or nil if it would accept it.
     private static func objection(to shown: Shown) -> String? {
         guard shown.chain[0].isForBothSides else {
             return
@@ -208,7 +208,7 @@ public struct Credentials: Sendable {
         unsaved.insert(.state)
     }
 
-    /// All founders derive the same CAs from the same root secret.
+    /// Returns the CAs of a new cluster. All its initial controllers derive the same ones from the same root secret.
     private mutating func firstAuthorities() throws(DatabaseError) -> [CertificateAuthority] {
         guard roots.isEmpty else { return Self.authorities(roots[...]) }
         if content.rootSecret == nil {
@@ -233,7 +233,7 @@ public struct Credentials: Sendable {
 // MARK: - What comes next
 
 extension Credentials {
-    /// What entitles this daemon to a certificate; see `AdmissionRequest.Proof`.
+    /// What entitles this daemon to a certificate; see `AdmissionRequest.Credential`.
     enum Claim: Hashable, Sendable {
         case token(JoinToken)
         case membership
@@ -433,7 +433,7 @@ extension Credentials {
         return true
     }
 
-    /// Throws `.malformed` for what does not fit together.
+    /// Adopts the certificates and the state that a controller issued. Throws `.malformed` if they are inconsistent.
     mutating func take(_ admission: Admission, _ claim: Claim) throws(DatabaseError) {
         func issuer(of certificate: Certificate) throws(DatabaseError) -> Certificate {
             let issuer = admission.state.authorities.lazy
@@ -473,7 +473,8 @@ extension Credentials {
             .compactMap { Certificate(der: $0.certificate) }
     }
 
-    /// The CAs in the files now, if `state` still lists the operator's CAs from the founding.
+    /// The external CAs as the files list them now, or nil if the cluster has its own CA. `state` has only those of its
+    /// creation.
     public var operatorsAuthorities: [CertificateAuthority]? {
         state.hasOperatorsAuthority && !roots.isEmpty ? Self.authorities(roots[...]) : nil
     }
@@ -496,7 +497,7 @@ extension Credentials {
         state.signing.flatMap { Certificate(der: $0.certificate)?.publicKey }
     }
 
-    /// Precondition: there is a key.
+    /// Builds the certificate request. This daemon must already have a key.
     func request(_ claim: Claim) -> AdmissionRequest {
         guard let key = content.key else {
             preconditionFailure(

@@ -122,8 +122,8 @@ public final class Keyring {
         transport.wasRefused = { [weak self] address, _ in self?.wasRefused(by: address) }
     }
 
-    /// A daemon that a controller refuses asks for a renewal to learn why, since the state that
-    /// revokes it never reaches it.
+    /// Schedules a renewal after a controller has refused this daemon. Its result shows whether the certificate was
+    /// revoked, since a revoked daemon never receives that state.
     private func wasRefused(by address: SocketAddress) {
         guard !credentials.isOutside, certificate != nil, loop.now >= nextComplaint,
             controllers().contains(address)
@@ -182,7 +182,8 @@ public final class Keyring {
     public var chainExpiry: Int64 { figures.end.load(ordering: .relaxed) }
     public var rootSecret: Bytes? { credentials.content.rootSecret }
 
-    /// A router's context for Redis clients, whose certificate is optional. Nil without its own.
+    /// The TLS context for a router's Redis clients, whose certificates are optional. Nil while the router has no
+    /// certificate.
     public var clients: TLSContext? { contexts.clients }
 
     /// A client context that uses TLS in any mode. Nil without a certificate.
@@ -199,7 +200,7 @@ public final class Keyring {
     /// Registers `body` to run after every change of the state or the certificates.
     public func onChange(_ body: @escaping () -> Void) { observers.append(body) }
 
-    /// Writes what was not written yet. After the loop has ended.
+    /// Writes the unsaved files. Call it after the event loop has ended.
     public func close() {
         isClosed = true
         jobs.close()
@@ -246,7 +247,7 @@ public final class Keyring {
         beginIfReady()
     }
 
-    /// Runs what waits for `isReady`.
+    /// Runs the callbacks of `whenReady`, if the daemon is ready.
     private func beginIfReady() {
         guard isReady else { return }
         let waiting = whenReady
@@ -294,7 +295,7 @@ public final class Keyring {
 
     // MARK: Files
 
-    /// Writes what is unsaved; `then` hears when that is durable, or why not.
+    /// Writes the unsaved files, and calls `then` once they are durable or the write has failed.
     private func save(_ then: ((DatabaseError?) -> Void)? = nil) {
         if let then { savers.append(then) }
         guard saving.isEmpty else { return }
@@ -366,7 +367,7 @@ public final class Keyring {
             [LogField("reason", why)], event: isAdmitted ? nil : .admissionWaits)
     }
 
-    /// The key is made durable before it is used, so a retry comes from the same identity.
+    /// Requests a certificate. The key is made durable first, so that a retry comes from the same identity.
     private func ask(_ claim: Credentials.Claim) {
         let addresses = controllers()
         guard !addresses.isEmpty else {
@@ -486,7 +487,8 @@ public final class Keyring {
 }
 
 extension Keyring: ConnectionSecurity {
-    /// While peers still accept plaintext, a daemon without a valid certificate uses that.
+    /// The context for outgoing connections. While peers still accept plaintext, it is nil for a daemon without a valid
+    /// certificate.
     public var dialling: TLSContext? {
         switch state.mode {
         case .require: contexts.dialling

@@ -1,11 +1,10 @@
-// Where the settings say that a daemon's certificates, keys and tokens are.
-
 import Configuration
 import Cryptography
 import Glibc
 import KVBase
 import SecurityCore
 
+/// The configured locations of a daemon's certificates, keys and tokens.
 public struct KeyringSettings: Sendable {
     /// Certificate files from an operator's own CA. The operator replaces them before they expire.
     public struct Files: Hashable, Sendable {
@@ -15,14 +14,14 @@ public struct KeyringSettings: Sendable {
         public var key: String
         /// The PEM file with all trusted CAs, of which there are several during a rotation.
         public var authorities: String
-        /// The OU that their certificates must have; nil accepts all. See `ClusterBinding`.
+        /// The organizational unit (OU) that peers' certificates must have, or nil to accept any. See `ClusterBinding`.
         public var cluster: String?
     }
 
     public var identity: Identity
     /// The directories that each hold a copy of the files. Empty if there is nowhere to store them.
     public var directories: [String]
-    /// File with a `JoinToken`.
+    /// The path of the file with a `JoinToken`.
     public var token: String?
     /// A local controller's data directory. A daemon that can read its root secret needs no token.
     public var controller: String?
@@ -128,7 +127,8 @@ public struct KeyringSettings: Sendable {
 
     // MARK: Reading
 
-    /// `data` lists the data directories, which each get a subdirectory. Routers use systemd's.
+    /// Reads the settings. Each of the data directories in `data` gets a subdirectory; routers use systemd's state
+    /// directory instead.
     public init(
         _ settings: Settings, _ identity: Identity, data: [String]
     ) throws(DatabaseError) {

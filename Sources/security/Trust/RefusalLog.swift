@@ -22,7 +22,8 @@ struct RefusalLog {
 
     private var notes: [Subject: Note] = [:]
 
-    /// Returns the occurrences since the last log entry, including this one. Nil if that is recent.
+    /// Counts a refusal. If it is due to be logged, returns the occurrences since the last log entry, including this
+    /// one.
     mutating func take(_ reason: String, from host: String, at now: Instant) -> Int? {
         let subject = Subject(host: host, reason: reason)
         let known = notes[subject]

@@ -4,14 +4,14 @@ import KVBase
 
 /// Detects hosts that keep being refused. Such a daemon retries every second or two, for days.
 struct RepeatedRefusals {
-    /// The text after a semicolon is the remedy, which not every refusal of one cause includes.
+    /// A host and the reason for its refusal, without the remedy after the semicolon, which only some messages include.
     private struct Cause: Hashable {
         var host: String
         var text: Substring
     }
 
     private static let memory = Nanoseconds.seconds(10)
-    /// Fewer refusals in that time may be transient, as during a certificate rotation.
+    /// The fewest refusals that count as persistent. Fewer may be transient, as during a certificate rotation.
     private static let countMin = 3
     private static let kindsMax = 100
 

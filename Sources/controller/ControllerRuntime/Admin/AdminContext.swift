@@ -4,32 +4,33 @@ import ControllerCore
 import KVBase
 import ShardCore
 
-/// What most verb handlers need: they read the cluster's state, and submit requests to the core.
+/// The dependencies that most verb handlers share, to read the cluster's state and submit requests to the core.
 struct AdminContext {
     let core: CoreDriver
     let source: ViewSource
     let requests: PendingRequests
     let audit: AuditLog
 
-    /// Throws on a standby.
+    /// Returns the active controller's state. Throws on a standby.
     func controller() throws(DatabaseError) -> Controller { try core.requireController() }
 
-    /// Throws on a standby.
+    /// Returns the builder of API responses for the current state. Throws on a standby.
     func views() throws(DatabaseError) -> ClusterViews { try source.views() }
 
-    /// Responds with the operation once it is stored.
+    /// Submits `request`, and responds to `call` with the new operation once it is stored.
     func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
     where Request.Response == StartedView {
         requests.submit(request, call.context)
     }
 
-    /// For a change that starts no operation. Responds once the change is stored.
+    /// Submits a change that starts no operation, and responds to `call` once the change is stored.
     func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
     where Request.Response == NothingView {
         requests.submit(request, call.context)
     }
 
-    /// Refuses a subject that never existed. The store may be unavailable, so the audit log is read only as a last resort.
+    /// Calls `body` unless `subject` never existed, which fails the call. The store may be unavailable, so the audit
+    /// log is searched only as a last resort.
     func ifKnown(
         _ subject: EventSubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
     ) {
@@ -54,7 +55,7 @@ struct AdminContext {
 }
 
 extension ClusterViews {
-    /// Prefers a table that is not being dropped.
+    /// Returns the table with this name, preferring one that is not being dropped.
     func findTable(_ name: String) throws(DatabaseError) -> Table {
         let named = controller.tables.elements.filter { $0.name == name }
         guard let table = named.first(where: { $0.state != .dropping }) ?? named.first else {

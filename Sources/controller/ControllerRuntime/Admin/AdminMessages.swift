@@ -22,10 +22,11 @@ struct AdminFailure: Encodable {
     var ok = false
     var code: String
     var message: String
-    /// Where to ask instead; empty when that is not known.
+    /// The address of the active controller, or empty if it is unknown.
     var acting: String
 }
 
+/// Encodes and decodes admin messages. Keys are sorted, so that responses are reproducible.
 enum AdminJSON {
     static func encode(_ value: some Encodable) -> [UInt8] {
         let encoder = JSONEncoder()

@@ -3,6 +3,7 @@
 import AdminAPI
 import KVBase
 
+/// Binds one request type of the admin API to its handler.
 struct AdminVerb {
     /// A decoded request, ready to be audited and run.
     struct Prepared {

@@ -13,7 +13,7 @@ import WireProtocol
 /// Records every request that may change something before it runs, and later its response. The entries are stored in
 /// the metadata, through the core.
 final class AuditLog {
-    /// A connection may use one token for one request at a time.
+    /// Identifies a pending request. A connection may use one token for one request at a time.
     private struct Key: Hashable {
         let connection: ConnectionID
         let token: UInt32
@@ -30,7 +30,7 @@ final class AuditLog {
     private static let textBytesMax = 4_096
 
     private let core: CoreDriver
-    /// The requests that have no response yet. For look-up only.
+    /// The requests that have no response yet. Never iterate over it, since its order is not deterministic.
     private var open: [Key: Request] = [:]
     /// The responses of this turn of the loop, which are not stored yet.
     private var finished: [(request: Request, isDone: Bool, text: String)] = []
@@ -247,7 +247,7 @@ final class AuditLog {
         }
     }
 
-    /// Reads the store only if the log has grown since the last call.
+    /// Calls `body` with the audited commands. It reads the store only if the log has grown since the last call.
     func commands(_ call: AdminCall, _ body: @escaping ([AuditedCommandView]) -> Void) {
         guard cache.next != core.controller?.auditHead.next else { return body(cache.all) }
         read(call) { [unowned self] records, head in

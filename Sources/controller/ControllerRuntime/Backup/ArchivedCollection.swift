@@ -1,10 +1,9 @@
-// Turns a stored collection into the entries of a key file.
-
 import CollectionCore
 import KVBase
 import RecordFiles
 import ValueCore
 
+/// Turns a stored collection into the entries of a key file.
 struct ArchivedCollection {
     /// One step reads at most this many bytes of elements, and at most `CollectionWrites.chunkElementsMax` elements.
     private static let stepBytes = 256 << 10
@@ -27,7 +26,7 @@ struct ArchivedCollection {
         parts = KeyAssembler(key: key, type, expires: deadline.finite)
     }
 
-    /// Reads some elements, and returns the part that they complete.
+    /// Reads the next elements, and returns an entry of the key file if they complete one.
     mutating func advance(withStreamCounters: Bool) throws(DatabaseError) -> KeyEntry? {
         let page = try nextPage()
         guard page.count == 0 else { return parts.add(page) }

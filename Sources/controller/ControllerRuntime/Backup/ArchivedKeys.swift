@@ -1,5 +1,3 @@
-// The Redis keys that matched a pattern at a recovery point, read from the data backup in storage order.
-
 import AdminAPI
 import BackupCore
 import DataBackup
@@ -11,7 +9,8 @@ import RestoreCore
 import ShardCore
 import ValueCore
 
-/// Calls block. After an error, the next call reloads the catalog and continues at the same record.
+/// The Redis keys that matched a pattern at a recovery point, read from the data backup in storage order. Calls block.
+/// After an error, the next call reloads the catalog and continues at the same record.
 struct ArchivedKeys {
     struct Query: Sendable {
         var database = DatabaseID.zero
@@ -22,7 +21,7 @@ struct ArchivedKeys {
         /// The recovery point was given as a time, not as a record's sequencer.
         var isTime: Bool
         var cluster: UInt64
-        /// The active tables now. A backup that lacks one is behind.
+        /// The tables that are active now. If the backup lacks one of them, it is out of date.
         var liveTables: [Table]
         var includesStreamCounters = true
     }
@@ -36,38 +35,40 @@ struct ArchivedKeys {
 
     private struct Catalog {
         var coverage: Coverage
-        /// At the recovery point.
+        /// The tables that existed at the recovery point.
         var tables: [Table]
     }
 
     /// This limits both the records of one read and the lines of one page.
     private static let batchBytes = 256 << 10
-    /// These limit the pages in memory: the first if they belong to many collections, the second if to one.
+    /// These limit the bytes of collection pages in memory: the first for many collections together, the second for a
+    /// single one.
     private static let sharedPagesBytesMax = 64 << 20
     private static let ownPagesBytesMax = 512 << 20
 
     private var query: Query
     private let archive: DataArchive
     private var catalog: Catalog?
-    /// Those of the database's table, fixed when the read begins. Other tables are read at the earliest.
+    /// The recovery points of the database's table, fixed when the read begins. Other tables are read at the earliest
+    /// of them.
     private var points: RecoveryPoints
     private var deletion: Deletion?
     private var hasBegun = false
     private var keyspace: Scan?
-    /// Matching records of the database's table.
+    /// The records of the database's table that match the pattern and are not processed yet.
     private var matches: ArraySlice<RecordChange> = []
     /// Tables to read before the next of `matches`.
     private var tables: [Scan] = []
-    /// The table of `keyspace`, also after that has ended.
+    /// The table that `keyspace` scans. It stays set after that scan has ended.
     private var keyspaceTable: Table?
-    /// Complete unless `pageScan` is loading them.
+    /// The collection pages in memory, which are incomplete while `pageScan` is loading them.
     private var pages: ArchivedPages?
     private var pageScan: Scan?
-    /// A range whose pages are too many to load at once.
+    /// A key range with too many collection pages to load at once.
     private var crowded: KeyRange?
-    /// To finish before the next of `matches`.
+    /// The collection being read, which must be finished before the next of `matches`.
     private var collection: ArchivedCollection?
-    /// The page being built.
+    /// The key file lines of the next response.
     private var lines: Bytes = []
     private var omitted: [String] = []
 
@@ -77,7 +78,8 @@ struct ArchivedKeys {
         points = RecoveryPoints(query.recoveryPoint)
     }
 
-    /// See `DeletionQuery.committed`. Call it before the first `advance`.
+    /// Sets the commit positions that the backup must reach to include a flush or drop. Call it before the first
+    /// `advance`.
     mutating func expect(_ committed: [GroupID: LogPosition]) {
         query.deletion?.committed = committed
     }
@@ -257,7 +259,8 @@ struct ArchivedKeys {
         KeyLine.append(KeyEntry(key: key, .table(fields), hasMore: !hasEnded), to: &lines)
     }
 
-    /// Throws `.refused`, which is final: a retry would continue after the invalid record.
+    /// Decodes the record's value for `body`. Throws `.refused`, which is not retried, because a retry would skip the
+    /// invalid record.
     private static func withValue<Result>(
         of record: RecordChange, _ body: (StoredValue) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {
@@ -276,7 +279,7 @@ struct ArchivedKeys {
 
     // MARK: Collections
 
-    /// Sets `collection`, or else `pageScan` if its pages are not in memory.
+    /// Starts reading the collection, or first starts loading its pages if they are not in memory.
     private mutating func open(_ value: NewValue, owner: UInt64, key: Bytes) throws(DatabaseError) {
         guard let keyspaceTable else {
             preconditionFailure("internal error: a key was read without its table")
@@ -335,7 +338,7 @@ struct ArchivedKeys {
         if !current.isAtEnd { collection = current }
     }
 
-    /// Final, as for `withValue`.
+    /// Returns the error for an invalid value. It is `.refused`, so that the read is not retried.
     private static func invalid(_ key: Bytes, _ error: DatabaseError) -> DatabaseError {
         DatabaseError(
             .refused, "the backup has an invalid value for key '\(shown(key))': \(error.message)")
@@ -347,7 +350,7 @@ struct ArchivedKeys {
 
     // MARK: Records
 
-    /// Empty at the end.
+    /// Returns the next batch of the scan, which is empty at the end.
     private mutating func read(_ scan: inout Scan) throws(DatabaseError) -> [RecordChange] {
         if scan.reader == nil { scan.reader = StateReader(archive, try plan(scan)) }
         var reader = scan.reader.take()!
@@ -396,7 +399,7 @@ struct ArchivedKeys {
 }
 
 extension Timestamp {
-    /// In Unix milliseconds; nil for never.
+    /// This deadline in Unix milliseconds, or nil if it is `.never`.
     var finite: UInt64? { self == .never ? nil : milliseconds }
 }
 

@@ -1,25 +1,25 @@
-// Pages of collections as of a recovery point, held in memory as a read-only store.
-
 import CollectionCore
 import KVBase
 import ShardCore
 import ValueCore
 
-/// A backup can be read only in key order, whereas a collection's tree visits its pages in any order.
+/// Pages of collections as of a recovery point, held in memory as a read-only store. A backup can be read only in key
+/// order, whereas a collection's tree visits its pages in any order.
 final class ArchivedPages: RecordStore {
-    /// This is roughly the size of a dictionary entry and an array.
+    /// The memory that each page takes beyond its content: a dictionary entry and an array.
     private static let overheadBytes = 80
 
     let now: Timestamp
     let allowsPages = true
-    /// The routed keys that it holds once it is loaded.
+    /// The range of routed keys whose pages this store holds once it is loaded.
     let range: KeyRange
-    /// The collection to which it is limited.
+    /// The ID of the only collection whose pages are loaded, or nil for all collections in `range`.
     let owner: UInt64?
     private(set) var byteCount = 0
     private var pages: [PageID: Bytes] = [:]
 
-    /// For the pages of the collection `owner` at `key`. Without `owner`, for all pages in the virtual range of `key`.
+    /// Creates an empty store for the pages of the collection `owner` at `key`, or, without `owner`, for all pages in
+    /// the virtual range of `key`.
     init(of owner: UInt64?, key: Bytes, in partitioning: Partitioning, at time: Timestamp) {
         let slot = partitioning.usesSlots ? key.withUnsafeBytes { HashSlot.of($0) } : 0
         func routed(_ number: UInt32) -> Bytes {
@@ -39,7 +39,8 @@ final class ArchivedPages: RecordStore {
         now = time
     }
 
-    /// `key`: without the prefix of its virtual range. Ignores what is no page, such as a script.
+    /// Adds a record if it is a page, and ignores others, such as scripts. `key` excludes the prefix of its virtual
+    /// range.
     func add(_ value: StoredValue, key: Bytes) {
         guard value.kind == .page, let page = key.withUnsafeBytes({ ReservedKey.parsePage($0) })
         else { return }
@@ -49,7 +50,7 @@ final class ArchivedPages: RecordStore {
 
     func page(_ page: PageID, of key: Bytes) -> Bytes? { pages[page] }
 
-    /// Exports have no sequencers.
+    /// Returns zero, because exported keys have no sequencers.
     func nextSequencer() -> Sequencer { .zero }
     func sequencer(of key: Bytes) -> Sequencer { .zero }
 

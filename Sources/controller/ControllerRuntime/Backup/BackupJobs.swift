@@ -5,7 +5,7 @@ import EventLoop
 import KVBase
 import Synchronization
 
-/// How far a job has come, in objects; written by its thread, read by the loop.
+/// The progress of a backup job, counted in objects. The job's thread writes it, and the event loop reads it.
 final class JobProgress: Sendable {
     private let state = Mutex((done: 0, total: 0, isStopped: false))
 
@@ -41,7 +41,7 @@ final class BackupJobs {
     private var jobs: [Job] = []
     private var issued: UInt64 = 0
 
-    /// Throws when too many run.
+    /// Registers a new job. Throws if too many are running.
     func add(_ verb: String) throws(DatabaseError) -> (id: UInt64, progress: JobProgress) {
         guard jobs.count(where: { $0.outcome == nil }) < Self.runningMax else {
             throw DatabaseError(

@@ -23,18 +23,18 @@ final class BackupService: Sendable {
         case forced(job: UInt64, DatabaseError?)
     }
 
-    /// What operators see.
+    /// The state of the backup, as reported to operators.
     struct Status: Sendable {
         var isRunning = false
         var writer = BackupWriter.Status()
         /// When the oldest change that the backup lacks arrived; nil if it lacks none.
         var behindSince: Instant?
-        /// In milliseconds since 1970.
+        /// When the backup last succeeded, in milliseconds since 1970.
         var lastSuccess: UInt64 = 0
         var problem: String?
         var failures: UInt64 = 0
 
-        /// In milliseconds.
+        /// Returns the age of the oldest change that the backup lacks, in milliseconds.
         func lag(at now: Instant) -> UInt64 {
             behindSince.map { (now - $0).count / 1_000_000 } ?? 0
         }
@@ -42,7 +42,7 @@ final class BackupService: Sendable {
 
     private struct Inbox {
         var session: UInt64 = 0
-        /// Nil on a standby.
+        /// The ID of the cluster to back up, or nil on a standby.
         var cluster: UInt64?
         var events: [BackupEvent] = []
         /// When the first of the events arrived.
@@ -60,8 +60,8 @@ final class BackupService: Sendable {
 
     /// If more changes wait for the thread, they are dropped and a snapshot closes the gap.
     private static let changesMax = 100_000
-    /// A change waits this long for others to be stored with it: the greater part of the recovery
-    /// point of 1 s.
+    /// A change waits this long to be batched with others, which leaves time to store it within the recovery point
+    /// objective of 1 s.
     private static let gatherTime = Nanoseconds.milliseconds(400)
     private static let retryPauseMin = Nanoseconds.milliseconds(250)
     private static let retryPauseMax = Nanoseconds.seconds(15)
@@ -108,7 +108,7 @@ final class BackupService: Sendable {
     /// Nil unless a snapshot is being stored.
     var progress: BackupProgress? { storing.withLock { $0 } }
 
-    /// Changes take effect with whatever the thread does next.
+    /// The backup's intervals. A change takes effect with the thread's next action.
     var settings: BackupSettings {
         get { wanted.withLock { $0 } }
         set { wanted.withLock { $0 = newValue } }
@@ -164,7 +164,7 @@ final class BackupService: Sendable {
         }
     }
 
-    /// The backup cannot be continued by this cluster.
+    /// Reports that this cluster cannot continue the backup, and why.
     func refuse(_ error: DatabaseError) { send { $0.refusal = error } }
 
     /// Responds to a request for a snapshot. `make` is called on the backup's thread.
@@ -172,7 +172,7 @@ final class BackupService: Sendable {
         send { $0.snapshot = make }
     }
 
-    /// Stores everything and a snapshot now; `.forced` follows.
+    /// Stores all pending events and a snapshot now. A `.forced` message reports the result.
     func force(job: UInt64) { send { $0.forced.append(job) } }
 
     /// Ends the thread.
@@ -194,7 +194,7 @@ final class BackupService: Sendable {
 
     // MARK: The thread's side
 
-    /// What the thread knows besides the writer.
+    /// The private state of the backup thread.
     private struct Work {
         var session: UInt64 = 0
         var writer: BackupWriter?
@@ -203,7 +203,7 @@ final class BackupService: Sendable {
         var snapshot: (@Sendable () -> MetadataSnapshot)?
         var refusal: DatabaseError?
         var forced: [UInt64] = []
-        /// These are reported once the status that reflects them is published.
+        /// The forced backups that have ended. They are reported once the status that reflects them is published.
         var ended: [(job: UInt64, error: DatabaseError?)] = []
         var behindSince: Instant?
         var checkAt = Instant.origin
@@ -217,7 +217,7 @@ final class BackupService: Sendable {
         var lastSuccess: UInt64 = 0
         var problem: String?
         var failures: UInt64 = 0
-        /// Already in the counters.
+        /// The bytes that have already been added to the metrics.
         var bytes: UInt64 = 0
         var objects: UInt64 = 0
     }
@@ -322,8 +322,7 @@ final class BackupService: Sendable {
         }
     }
 
-    /// A failure is harmless: objects that cannot be deleted or merged stay, and are tried again with the next
-    /// snapshot.
+    /// Deletes and merges obsolete objects. A failure is harmless, because the next snapshot triggers another attempt.
     private func prune(_ work: inout Work) {
         let now = Self.wallClock
         do throws(DatabaseError) {

@@ -80,7 +80,7 @@ struct BackupServices {
 
     // MARK: Maintenance
 
-    /// Called twice a second.
+    /// Starts a maintenance round of the data backup if one is due. Called twice a second.
     func maintainData(_ sessions: SessionTable) {
         guard let data, let controller = core.controller, controller.isActive else { return }
         data.maintain(

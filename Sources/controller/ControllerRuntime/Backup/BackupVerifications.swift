@@ -46,12 +46,12 @@ final class BackupVerifications<View: Encodable & Sendable> {
         }
     }
 
-    /// Without `id`, stops whichever verification is running.
+    /// Stops the verification of operation `id`, or, without `id`, whichever is running.
     func stop(_ id: OperationID? = nil) {
         if id == nil || id == operation { job.stop() }
     }
 
-    /// The progress is counted in objects.
+    /// The running verification and its progress, counted in objects.
     var progress: (operation: OperationID, done: Int, total: Int)? {
         operation.map { ($0, job.value.done, job.value.total) }
     }

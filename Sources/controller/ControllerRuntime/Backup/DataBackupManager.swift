@@ -18,7 +18,8 @@ final class DataBackupManager {
     static let interval = Nanoseconds.seconds(300)
     /// The time between two rounds while an operator waits for the first copies of a table.
     private static let arrivalInterval = Nanoseconds.seconds(1)
-    /// By then what follows a gap is stored, which makes it a hole.
+    /// The time after which the entries that follow a gap in a log are stored, so that the gap shows as a hole in the
+    /// backup.
     private static let gapPatience = Nanoseconds.seconds(15)
     private static let retryInterval = Nanoseconds.seconds(15)
 
@@ -42,15 +43,15 @@ final class DataBackupManager {
     private var tablesSeen: [TableID: Instant] = [:]
     private var isTorn = false
     private var gaps: [LogIndex] = []
-    /// Reported gaps after which a flush found every table restorable.
+    /// The gap that each group had reported when a forced round last found every table restorable.
     private(set) var harmlessGaps: [GroupID: LogIndex] = [:]
     private var nextAt = Instant.origin
     private var isUnderWay = false
     /// The round that is under way began before this controller last stood down.
     private var isOutdated = false
-    /// Operations that wait for a catalogue; `since`: the first round for them, nil before it.
+    /// The operations that wait for a catalogue. `since` is the start of their first round, or nil before it.
     private var waiting: [(operation: OperationID, since: Instant?)] = []
-    /// What nodes had stored a while ago.
+    /// The last entry that each group had uploaded, as reported at an earlier round.
     private var storedBefore: (at: Instant, groups: [GroupID: LogIndex])?
 
     init(_ destination: DataBackupDestination, metrics: DataBackupMetrics, _ loop: EventLoop) {
@@ -104,8 +105,8 @@ final class DataBackupManager {
         upkeep.run(name, work, completion)
     }
 
-    /// Before a restore of this size, merging the changes pays off, because each shard reads every object that has
-    /// some.
+    /// From this restore size on, changes are merged first, because otherwise each shard reads every object that
+    /// contains changes.
     static let foldBytesMin: UInt64 = 256 << 20
 
     /// Stores a catalogue as soon as possible, and then reports the end of the operation.
@@ -214,7 +215,8 @@ final class DataBackupManager {
                     + "completes: see kvctl backup status --scope data"))
     }
 
-    /// The warning lasts a day, unless the earlier recovery points reappear, as when a mount was missing.
+    /// Records that the destination was found emptied. The warning lasts a day, unless the earlier recovery points
+    /// reappear, as when a mount was missing.
     private func recordEmptying(_ found: DataBackupSummary) {
         if let last = summary, last.oldest != 0, !found.hadCatalogue {
             emptiedAfter = emptiedAfter ?? last.at
@@ -251,7 +253,8 @@ final class DataBackupManager {
         return before.groups.filter { stored[$0.key] ?? .none > $0.value }
     }
 
-    /// Nodes may have stored it somewhere else: each machine can have a directory of that name.
+    /// Waits until the archive shows what the nodes report as stored. Throws otherwise, because each machine may have
+    /// its own directory of that name.
     private static func expect(
         _ stored: [GroupID: LogIndex], in archive: DataArchive
     ) throws(DatabaseError) {
@@ -358,8 +361,9 @@ final class DataBackupManager {
     /// catalogue, so it must fold a fixed share of them, an eighth, to keep up with many nodes.
     private static func foldsPerRound(sets: Int) -> Int { max(8, sets / 512) }
     private static let foldAfter: UInt64 = 600_000_000_000
-    /// By then the log of a table's creation is stored.
+    /// The time within which the log entry that creates a table reaches the backup.
     private static let firstStoreTime = Nanoseconds.seconds(30)
-    /// In nanoseconds. Idle groups log a watermark each minute, which also takes time to arrive.
+    /// The longest delay of a watermark, in nanoseconds. Idle groups log one each minute, and it takes time to be
+    /// uploaded.
     private static let markTime: UInt64 = 120_000_000_000
 }

@@ -1,5 +1,3 @@
-// Open reads of Redis keys from the data backup, one per connection.
-
 import AdminAPI
 import ControllerCore
 import DataBackup
@@ -9,7 +7,8 @@ import KVBase
 import ReplicationCore
 import Synchronization
 
-/// Reads one page ahead of each client, on a background thread. Confined to the event loop thread.
+/// Open reads of Redis keys from the data backup, one per connection. It reads one page ahead of each client, on a
+/// background thread, and is itself confined to the event loop thread.
 final class KeyReads {
     typealias Filter = @Sendable (Bytes) -> Bool
 
@@ -19,7 +18,7 @@ final class KeyReads {
         var page: Result<KeyPageView, DatabaseError>?
     }
 
-    /// Each may hold the changes of two `StateReader`s in memory.
+    /// Limits the concurrent reads, each of which may hold the changes of two `StateReader`s in memory.
     private static let readsMax = 4
 
     private let threads: BackgroundJobs
@@ -54,7 +53,7 @@ final class KeyReads {
         }
     }
 
-    /// `mayRead` applies to the page after this one.
+    /// Delivers the connection's next page, and starts reading the one after it with the filter `mayRead`.
     func popPage(
         for connection: ConnectionID, mayRead: @escaping Filter
     ) throws(DatabaseError) -> KeyPageView {
@@ -99,7 +98,7 @@ final class KeyReads {
     }
 
     private final class Worker: Sendable {
-        /// For a read error, each with a reloaded catalog.
+        /// How often a failing read is attempted. Each retry reloads the catalog.
         private static let attemptsMax = 8
 
         private let keys: Mutex<ArchivedKeys?>

@@ -159,13 +159,13 @@ final class MetadataBackupManager {
 
     // MARK: Status
 
-    /// Nil unless the backup is failing.
+    /// Why the backup is failing, or nil if it is not.
     var problem: String? {
         guard let problem = service.status.problem else { return nil }
         return "the backup in \(service.destination.description) fails: \(problem)"
     }
 
-    /// Nil once the backup holds every revision below `revision`.
+    /// Returns why the backup still lacks a revision below `revision`, or nil once it has them all.
     func obstacle(before revision: Revision) -> String? {
 
         let held = service.status.writer.revision

@@ -6,10 +6,11 @@ import KVBase
 import ShardCore
 
 extension BackupHole {
-    /// Per round, because the event loop looks up the shards of each.
+    /// Limits the renewals per round, because the event loop looks up the shards of each.
     private static let renewalsMax = 256
 
-    /// The most overdue ranges. Times are in nanoseconds; `now` is nil while clocks disagree.
+    /// Returns the key ranges that are most overdue for a new copy. Times are in nanoseconds; `now` is nil while clocks
+    /// disagree.
     static func renewals(
         in coverage: Coverage, of tables: [Table], _ streams: [(stream: TableID, range: KeyRange)],
         now: UInt64?, keep: UInt64

@@ -5,14 +5,15 @@ import EventLoop
 import KVBase
 import ShardCore
 
+/// Converts the admin API's notation for recovery points into sequencers.
 struct RecoveryPointParser {
-    /// In nanoseconds. A client's clock may be this far ahead of the controller's.
+    /// How far a client's clock may be ahead of the controller's, in nanoseconds.
     private static let clockToleranceMax: UInt64 = 1_000_000_000
 
     /// The controller's wall clock, in nanoseconds since 1970.
     let now: UInt64
 
-    /// `time:MILLISECONDS`, with all that happened in that millisecond, `ago:MILLISECONDS`, or a sequencer.
+    /// Parses `time:MILLISECONDS`, which includes all writes of that millisecond, `ago:MILLISECONDS`, or a sequencer.
     func sequencer(_ text: String) throws(DatabaseError) -> Sequencer {
         if text.hasPrefix("time:"), let millis = UInt64(text.dropFirst(5)), millis < 1 << 43 {
             return Sequencer(endOf: millis * 1_000_000 + 999_999)
@@ -30,7 +31,7 @@ struct RecoveryPointParser {
         return sequencer
     }
 
-    /// As `sequencer`, but refuses the future.
+    /// Parses like `sequencer`, but refuses a point in the future.
     func pastSequencer(_ text: String) throws(DatabaseError) -> Sequencer {
         let sequencer = try sequencer(text)
         guard sequencer.time <= now + Self.clockToleranceMax else {

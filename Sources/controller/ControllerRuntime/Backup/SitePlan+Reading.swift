@@ -11,17 +11,17 @@ import ShardCore
 
 extension SitePlan {
     struct Options: Sendable {
-        /// Nil: the only other cluster at the source.
+        /// The cluster to restore. Nil selects the only other cluster in the source backup.
         var cluster: UInt64?
         var ownCluster: UInt64
-        /// Nil: the latest recovery point of each key range.
+        /// The point to restore. Nil selects the latest recovery point of each key range.
         var recoveryPoint: Sequencer?
         var metadata: MetadataTables?
         var groups: Int
         var replicasMax: UInt8?
     }
 
-    /// Blocks while it reads every object that the restore needs.
+    /// Builds the plan. It blocks while it reads every object that the restore needs.
     init(
         _ backup: DataBackupDestination, _ source: RestoreSource, _ options: Options,
         _ progress: JobProgress
@@ -60,7 +60,7 @@ extension SitePlan {
         if let limit = options.replicasMax { limitReplicas(to: limit) }
     }
 
-    /// Makes the decisions that the nodes will make when they skip the gaps.
+    /// Predicts which collections the nodes will find incomplete when they skip the backup's gaps.
     private mutating func findIncompleteCollections(
         in archive: DataArchive, _ known: Archive, _ poll: () throws(DatabaseError) -> Void
     ) throws(DatabaseError) {

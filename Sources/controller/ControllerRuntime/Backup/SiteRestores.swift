@@ -1,5 +1,3 @@
-// Plans restores of lost clusters, and holds the plans until they are started.
-
 import AdminAPI
 import BackupCore
 import ClusterReports
@@ -12,7 +10,8 @@ import SecurityCore
 import ShardCore
 import Trust
 
-/// Needs no backup destination of this cluster. Confined to the event loop thread.
+/// Plans restores of lost clusters, and holds the plans until they are started. It works without a backup destination
+/// for this cluster, and is confined to the event loop thread.
 final class SiteRestores {
     private struct Planned {
         var requests: [RestoreRequest]
@@ -33,7 +32,7 @@ final class SiteRestores {
     /// All jobs that `data-backup.job` polls.
     private let jobs: BackupJobs
     private var threads: BackgroundJobs?
-    /// Both by job.
+    /// The running planning jobs by job ID, which is also the key of `plans`.
     private var reading: [UInt64: (location: String, source: SourceBackup, job: JobProgress)] = [:]
     private var plans: [UInt64: Planned] = [:]
 
@@ -49,7 +48,7 @@ final class SiteRestores {
         threads?.close()
     }
 
-    /// Called twice a second. Plans hold secrets, so they are not kept longer than needed.
+    /// Discards unused plans, because they hold secrets. Called twice a second.
     func expire() {
         let (now, isActive) = (core.loop.now, core.controller?.isActive == true)
         plans = plans.filter { isActive && now - $0.value.usedAt < Self.planLifetime }
@@ -112,7 +111,7 @@ final class SiteRestores {
         call.succeed(NothingView())
     }
 
-    /// Any viewer can poll any job, but the keys of a lost cluster are for admins alone.
+    /// Responds with a job's state. Any viewer can poll any job, but only admins see the keys of a lost cluster.
     func showJob(_ call: APICall<API.ShowDataBackupJob>) throws(DatabaseError) {
         var view = try jobs.view(call.request.job)
         if !isAdmin(call.caller.principal), var fields = view.result?.fields,
@@ -123,7 +122,7 @@ final class SiteRestores {
         call.succeed(view)
     }
 
-    /// Nil unless the job planned a site restore.
+    /// Returns the restore requests that the job planned, or nil unless it planned a site restore.
     func requests(of job: UInt64, for caller: Principal) throws(DatabaseError) -> [RestoreRequest]?
     {
         guard let plan = plans[job] else { return nil }

@@ -31,7 +31,7 @@ final class TableRestores {
         self.keyring = keyring
     }
 
-    /// Reads what a restore would take; `restoreTable` then starts it by the job's number.
+    /// Starts a job that plans a table's restore. `restoreTable` later starts the plan by the job's number.
     func planRestore(_ call: APICall<API.PlanTableRestore>) throws(DatabaseError) {
         let backup = try backups.requireData()
         let controller = try context.controller()
@@ -149,7 +149,7 @@ final class TableRestores {
             })
     }
 
-    /// Retries `work` while the writes that it needs are still on their way to the backup.
+    /// Runs `work`, and retries it while the writes that it needs have not reached the backup yet.
     private func runPlanning(
         until deadline: Instant,
         _ work: @escaping @Sendable () throws(DatabaseError) -> RestoreRequest,

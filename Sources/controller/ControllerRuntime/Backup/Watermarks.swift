@@ -12,7 +12,7 @@ final class Watermarks {
     /// The clock skew that a recovery point tolerates, in nanoseconds.
     static let clockDifferenceMax: UInt64 = 2_000_000_000
     private static let pollInterval = Nanoseconds.milliseconds(50)
-    /// For groups that do not hold the table now. They matter only if it has just left them.
+    /// How long to wait for groups that do not hold the table. They matter only if it has just moved away from them.
     private static let otherGroupsPatience = Nanoseconds.seconds(2)
 
     private let core: CoreDriver

@@ -7,7 +7,7 @@ final class ConsoleJobs {
     private static let waitingMax = 8
 
     private let jobs: BackgroundJobs
-    /// The advice in the error of a full queue.
+    /// The alternative that the error message suggests when the queue is full.
     private let instead: String
     private var waiting = 0
 

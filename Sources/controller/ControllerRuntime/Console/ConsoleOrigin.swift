@@ -1,14 +1,14 @@
-// Keeps other web sites from calling the console or the HTTP API through an operator's browser.
-
 import AdminHTTP
 import KVBase
 
+/// Keeps other web sites from calling the console or the HTTP API through an operator's browser.
 struct ConsoleOrigin: Sendable {
     private let policy: OriginPolicy
 
     init(hosts: [String]) { policy = OriginPolicy(hosts: hosts) }
 
-    /// Nil for a request from the console, or from a client that is not a browser.
+    /// Returns the error for a cross-site request, or nil for one from the console or from a client that is not a
+    /// browser.
     func refusal(of request: AdminHTTP.AdminRequest) -> (status: Int, error: DatabaseError)? {
         if let (status, reason) = policy.refusal(of: request, checksHost: true) {
             return (status, DatabaseError(.refused, reason))

@@ -11,18 +11,19 @@ import Synchronization
 struct ConsoleRequest: Sendable {
     var request: AdminHTTP.AdminRequest
     var reply: AdminReply
-    /// Set for /api/v1; nil for the console.
+    /// The call, for a request below /api/v1. Nil for a request of the console.
     var route: APIRoute?
 }
 
+/// Serves the console's files on the admin server's thread, and forwards its requests to the event loop.
 final class ConsolePages: Sendable {
     static let path = "/console/"
-    /// Reports the caller's identity, and handles login and logout.
+    /// The path that reports the caller's identity, and handles login and logout.
     static let sessionPath = path + "session"
-    /// Accepts requests in the format of the admin protocol.
+    /// The path that accepts requests in the format of the admin protocol.
     static let callPath = path + "call"
 
-    /// The browser loads nothing but the console's own files, and no other site may frame them.
+    /// The security headers: the browser loads only the console's own files, and no other site may frame them.
     private static let fields = [
         (
             name: "Content-Security-Policy",
@@ -34,12 +35,12 @@ final class ConsolePages: Sendable {
         (name: "Cross-Origin-Opener-Policy", value: "same-origin"),
     ]
 
-    /// Logins are unauthenticated input, and are decoded on the event loop.
+    /// Limits the size of a login, which is unauthenticated input and is decoded on the event loop.
     private static let loginBytesMax = 16 << 10
 
-    /// Nil until the loop listens.
+    /// Carries requests to the event loop. Nil until the loop has started.
     private let inbox = Mutex<Mailbox<ConsoleRequest>?>(nil)
-    /// A standby serves this in place of the console.
+    /// The data for the page that a standby serves in place of the console.
     private let standby = Mutex(StandbySnapshot())
 
     /// Call this before the admin server starts. `hosts` are the names of this controller. `isActive` reflects a

@@ -12,7 +12,7 @@ import WireProtocol
 
 /// The event loop side of the web console. It handles logins, and runs the same admin calls for pages as for kvctl.
 final class ConsoleService {
-    /// This is longer than any verb takes.
+    /// The timeout of an HTTP call, which is longer than any verb takes.
     private static let patience = Nanoseconds.seconds(150)
 
     private let core: CoreDriver
@@ -100,7 +100,7 @@ final class ConsoleService {
         }
     }
 
-    /// Nil for an anonymous caller if authentication is required.
+    /// Returns the authenticated or anonymous caller. Nil if the caller is anonymous and authentication is required.
     private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> RemotePeer? {
         let state = keyring.state
         if let holder = ticketHolder(request, of: cluster),
@@ -194,7 +194,7 @@ final class ConsoleService {
         return response
     }
 
-    /// Nil if a password may be sent over this connection.
+    /// Returns why a password must not be sent over this connection, or nil if it may.
     private func obstacle(to request: AdminHTTP.AdminRequest) -> String? {
         guard !request.isSecure, request.client?.isLoopback != true else { return nil }
         return
@@ -209,9 +209,9 @@ struct ConsoleSessionView: Encodable {
     var version: String
     /// Wall clock in milliseconds since 1970.
     var now: UInt64
-    /// Null for an anonymous caller.
+    /// The user's name, or null for an anonymous caller.
     var user: Nullable<String>
-    /// Null for a caller without a role.
+    /// The operator role, or null if the caller has none.
     var role: Nullable<String>
     /// At least one user can log in.
     var hasUsers: Bool
@@ -222,6 +222,6 @@ struct ConsoleSessionView: Encodable {
 private struct ConsoleLogin: Decodable {
     var user: String?
     var password: String?
-    /// Logs out.
+    /// True requests a logout.
     var end: Bool?
 }

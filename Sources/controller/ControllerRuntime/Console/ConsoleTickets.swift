@@ -1,20 +1,20 @@
-// The session cookies of the console. Only the process that issued one can verify it.
-
 import AdminHTTP
 import Cryptography
 import KVBase
 import SecurityCore
 
+/// The session cookies of the console. Only the process that issued one can verify it.
 struct ConsoleTickets {
     /// A ticket lasts as long as a certificate from `kvctl user login`.
     private static let seconds: UInt64 = 12 * 3_600
     /// The clock may be set back by this many milliseconds. A ticket dated further ahead would outlast a revocation.
     private static let tolerance: UInt64 = 60_000
-    /// Logouts remembered per user. Once there are so many, all tickets older than those count as logged out.
+    /// The most logouts remembered per user. At this limit, all tickets older than those remembered count as logged
+    /// out.
     static let logoutsMax = 256
 
     private let key = SecureRandom.bytes(32)
-    /// By user, the issue times of the tickets that were logged out, in ascending order. For look-up only.
+    /// The issue times of the tickets that were logged out, by user and in ascending order.
     private var loggedOut: [String: [UInt64]] = [:]
 
     /// Returns the value of `Set-Cookie`. Times are in milliseconds since 1970. The ticket is bound to `password`, the
@@ -69,7 +69,7 @@ struct ConsoleTickets {
         return HexText.encode(SecureBytes.authenticationCode(of: Bytes(text.utf8), key: key))
     }
 
-    /// Clusters on one machine share its cookies.
+    /// Returns the cookie's name. It includes the cluster ID, because browsers share cookies among all ports of a host.
     private static func name(_ cluster: UInt64) -> String { "rangekeeper-\(hex(cluster))" }
 
     /// Without a path, the cookie applies to the directory of the request, which also works behind a proxy with another

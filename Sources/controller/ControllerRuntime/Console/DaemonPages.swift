@@ -14,7 +14,8 @@ struct DaemonPages {
         sessions.routers.compactMap { $0.addresses.count > 1 ? ($0.name, $0.addresses[1]) : nil }
     }
 
-    /// Nil while this controller has no certificate, in which case no daemon asks for one.
+    /// The credentials to present to other daemons. Nil while this controller has no certificate, in which case no
+    /// daemon requires one.
     var identity: ClientIdentity? {
         try? ClientIdentity(
             keyring.credentials.content, from: "this controller",

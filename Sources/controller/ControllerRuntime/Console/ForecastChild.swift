@@ -10,7 +10,8 @@ import SecurityCore
 import Threads
 
 extension API {
-    /// Declared here because it uses the simulator's types, which AdminAPI does not link.
+    /// The request for a forecast. It is declared here because it uses the simulator's types, which AdminAPI does not
+    /// link.
     struct RunForecast: APIRequest {
         typealias Response = Forecast
         static let endpoint = Endpoint(
@@ -47,8 +48,9 @@ struct ForecastOrder: Codable, Sendable {
     }
 }
 
-/// Reads the order as JSON and the copy from its standard input, each behind its length. Writes an error or none, and the
-/// answer for the browser. Both sides are the same program, so this has no versions.
+/// The child process that computes a forecast. It reads the order as JSON and the copy of the cluster from standard
+/// input, each with a length prefix, and writes an error or the response. Parent and child are the same program, so the
+/// format has no version.
 enum ForecastChild {
     /// This is the child's only command-line argument.
     static let argument = "--internal-forecast"

@@ -1,6 +1,3 @@
-// Runs forecasts in a child process. A forecast runs a whole controller on input from any viewer,
-// and a crash or hang there must not affect the active controller.
-
 import CConsole
 import ControllerCore
 import EventLoop
@@ -13,9 +10,11 @@ final class ForecastCancellation: Sendable {
     let isWithdrawn = Atomic(false)
 }
 
+/// Runs forecasts in a child process. A forecast runs a whole controller on input from any viewer, and a crash or hang
+/// there must not affect the active controller.
 enum ForecastProcess {
-    /// This includes the time in the queue. It is less than `ConsoleService.patience`, so that the caller learns the
-    /// reason.
+    /// The timeout of a forecast, including its time in the queue. It is shorter than `ConsoleService.timeout`, so that
+    /// the caller learns the reason.
     static let patience = Nanoseconds.seconds(140)
     /// This much of the child's standard error is kept.
     private static let errorBytesMax = 300
@@ -23,7 +22,7 @@ enum ForecastProcess {
     /// The time between two checks for cancellation.
     private static let pollInterval = Nanoseconds.milliseconds(200)
 
-    /// Returns the whole response as JSON. Blocks, and leaves the calling thread at the lowest priority.
+    /// Runs the child, and returns its response as JSON. Blocks, and leaves the calling thread at the lowest priority.
     static func response(
         _ order: ForecastOrder, for cancellation: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
@@ -84,7 +83,7 @@ enum ForecastProcess {
         )
     }
 
-    /// Feeds the child, and reads until it has closed its ends, which it does by ending.
+    /// Writes the child's input, and reads its output until it exits.
     private static func exchange(
         _ input: Bytes, with child: rangekeeper_child, for cancellation: ForecastCancellation,
         until deadline: Instant

@@ -4,12 +4,12 @@ import AdminHTTP
 import Daemon
 import KVBase
 
-/// Published by the loop; read by the admin server's thread.
+/// What a standby's page shows. The event loop publishes it, and the admin server's thread reads it.
 struct StandbySnapshot: Sendable {
     var name = "This controller"
     /// When this controller last knew of an active one, including itself.
     var activeKnownAt: Instant?
-    /// Why it is not active; nil until the loop has published a snapshot.
+    /// Why this controller is not active. Nil until the event loop has published a snapshot.
     var reason: String?
     var activeController: ControllerView?
     var controllers: [ControllerView] = []

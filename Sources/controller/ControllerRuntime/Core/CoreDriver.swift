@@ -15,7 +15,7 @@ final class CoreDriver {
     /// Sees each step before its effects are carried out, so that the simulator can check invariants.
     var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
 
-    /// Nil on a standby. `Election` installs and removes it.
+    /// The core, which is nil on a standby. `Election` installs and removes it.
     private(set) var controller: Controller?
     private(set) var isStopping = false
     /// The current effect comes from a core that has resigned, so a request that it fails may have been stored.
@@ -95,7 +95,7 @@ final class CoreDriver {
         )
     }
 
-    /// Throws on a standby.
+    /// Returns the core's state. Throws on a standby.
     func requireController() throws(DatabaseError) -> Controller {
         guard let controller else { throw notActing }
         return controller

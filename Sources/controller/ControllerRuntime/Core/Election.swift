@@ -12,12 +12,12 @@ final class Election {
     /// A controller that resigned, but still leads the metadata group, takes over again after this time.
     private static let retryInterval = Nanoseconds.milliseconds(500)
 
-    /// Asked before a takeover changes anything. True ends the takeover.
+    /// Returns whether the metadata has migrated to another backend, which ends a takeover before it changes anything.
     var hasMetadataMoved: () -> Bool = { false }
     /// Called in place of a takeover or a stand-down while `isFrozen`.
     var onChangeWhileFrozen: () -> Void = {}
     var onStandDown: (_ reason: DatabaseError) -> Void = { _ in }
-    /// The metadata cannot be read.
+    /// Called if the metadata cannot be read.
     var onFailure: (DatabaseError) -> Void = { _ in }
 
     /// A metadata migration is under way or done, so this controller stays a standby even if it leads.
@@ -79,7 +79,8 @@ final class Election {
         takeOver()
     }
 
-    /// The leases of earlier controllers can be revoked at once, because those can no longer store anything.
+    /// Starts a takeover. The leases of earlier controllers can be revoked at once, because those can no longer store
+    /// anything.
     private func takeOver() {
         guard let store = core.backend.metadata, !core.isStopping else { return }
         attempt += 1
@@ -102,7 +103,7 @@ final class Election {
         }
     }
 
-    /// The takeover is retried shortly, unless the leadership is lost as well.
+    /// Abandons the takeover after a store error. It is retried shortly, unless the leadership is lost as well.
     private func couldNotRead<Value>(_ result: Result<Value, MetadataError>) {
         guard case .failure(let error) = result else { return }
         resigned(DatabaseError(.unavailable, error.description))
@@ -142,7 +143,8 @@ final class Election {
         }
     }
 
-    /// The core gave up. No other controller can take over while this one leads the metadata group, so it retries.
+    /// Handles the core's resignation. No other controller can take over while this one leads the metadata group, so it
+    /// retries.
     func resigned(_ error: DatabaseError) {
         guard attemptTerm != nil, !core.isStopping else { return }
         log.warning("resigns", [LogField("reason", error.message)])
@@ -153,7 +155,7 @@ final class Election {
 
     // MARK: Standing down
 
-    /// The core fails its pending requests before it is removed.
+    /// Makes this controller a standby. The core fails its pending requests before it is removed.
     func standDown(_ reason: DatabaseError) {
         core.step(.leaseLost)
         guard attemptTerm != nil else { return }

@@ -10,7 +10,7 @@ import WireProtocol
 /// Passes requests to the core, remembers who made them, and returns each response to its requester and the audit log.
 final class PendingRequests {
     private enum Requester {
-        /// A repeatable request changes nothing more if it runs twice.
+        /// A router's table request. It is repeatable if running it twice has the same effect as running it once.
         case router(ConnectionID, token: UInt32, isRepeatable: Bool)
         case table(ConnectionID, token: UInt32, created: String?)
         case operation(ConnectionID, token: UInt32)
@@ -67,7 +67,7 @@ final class PendingRequests {
         }
     }
 
-    /// Responds with the table named `created`, if one is given.
+    /// Submits an operator's table request. The response describes the table named `created`, if one is given.
     func submit(_ request: TableRequest, _ call: AdminCall, created: String?) {
         submit(
             request, for: .table(call.caller.id, token: call.token, created: created),
@@ -95,7 +95,7 @@ final class PendingRequests {
         core.step(.securityRequest(add(call), request))
     }
 
-    /// For a request of the controller itself. `completion` runs within a step of the core.
+    /// Submits a request that the controller itself makes. `completion` runs within a step of the core.
     func submit(_ request: OperationRequest, completion: @escaping (DatabaseError?) -> Void) {
         core.step(.operationRequest(add(.callback(completion)), request))
     }
@@ -206,7 +206,8 @@ final class PendingRequests {
         caller.adminSuccess(token, CreatedView(table: view))
     }
 
-    /// A core that resigns fails the requests that it had accepted, although they may have been stored.
+    /// Marks an error as an unknown outcome if it comes from a resigning core, whose accepted requests may have been
+    /// stored.
     private func uncertain(_ error: DatabaseError?) -> DatabaseError? {
         guard core.isResigning, let error, error.code == .unavailable else { return error }
         return DatabaseError(

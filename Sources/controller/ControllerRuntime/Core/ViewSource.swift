@@ -21,6 +21,6 @@ struct ViewSource {
         return views
     }
 
-    /// Throws on a standby.
+    /// Returns the views of the current state. Throws on a standby.
     func views() throws(DatabaseError) -> ClusterViews { views(of: try core.requireController()) }
 }

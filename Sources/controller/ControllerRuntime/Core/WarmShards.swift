@@ -1,14 +1,13 @@
-// Keeps the shards decoded on a standby, so that a takeover is fast even with a million shards. Only the initial load
-// runs off the loop.
-
 import ControllerCore
 import EventLoop
 import KVBase
 import MetadataCore
 import MetadataStore
 
+/// Keeps the shards decoded on a standby, so that a takeover is fast even with a million shards. Only the initial load
+/// runs off the loop.
 final class WarmShards {
-    /// If more events wait for the initial load, it starts over.
+    /// The most events that may wait for the initial load. Beyond that, the load restarts.
     private static let waitingMax = 10_000
 
     private let jobs: BackgroundJobs
@@ -56,12 +55,12 @@ final class WarmShards {
         }
     }
 
-    /// Nil unless the decoded shards are exactly at `revision`.
+    /// Returns the decoded shards, or nil unless they are exactly at `revision`.
     func shards(at revision: Revision) -> StandbyShards? {
         shards?.revision == revision ? shards : nil
     }
 
-    /// Lets go of everything; `follow` starts over.
+    /// Ends the watch and discards the shards. The next `follow` starts over.
     func end() {
         generation += 1
         if let watch { store?.cancel(watch) }

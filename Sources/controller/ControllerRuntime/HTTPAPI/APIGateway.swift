@@ -15,7 +15,8 @@ import WireProtocol
 final class APIGateway {
     /// The caller's name in the audit log.
     private static let tool = "http-api"
-    /// Clients choose tokens and guesses are not throttled, so short ones never authenticate.
+    /// The minimum length of a token. Clients choose tokens and guesses are not throttled, so short ones never
+    /// authenticate.
     private static let tokenBytesMin = 32
 
     private let core: CoreDriver
@@ -81,7 +82,7 @@ final class APIGateway {
 
     // MARK: Access
 
-    /// Console cookies do not count, so a browser never adds credentials by itself.
+    /// Identifies the caller. Console cookies are ignored, so that a browser never adds credentials by itself.
     private func authenticate(
         _ request: AdminHTTP.AdminRequest, _ tokens: APITokens
     ) throws(HTTPFailure) -> Principal {
@@ -116,7 +117,8 @@ final class APIGateway {
         return .token(token)
     }
 
-    /// Returns the arguments. The dispatcher checks the role too, but only after a key would be reserved or replayed.
+    /// Checks the caller's role, and returns the parsed arguments. `AdminService` checks the role too, but only after
+    /// an idempotency key would be reserved or replayed.
     private func admit(
         _ route: APIRoute, _ principal: Principal, from address: SocketAddress
     ) throws(HTTPFailure) -> JSONValue {
@@ -187,7 +189,8 @@ final class APIGateway {
         return AdminJSON.encode(AdminFailure(DatabaseError(.unknownOutcome, failure.message)))
     }
 
-    /// Nil leaves the key reserved without a response.
+    /// Returns how the response completes or releases the idempotency key. Nil leaves the key reserved without a
+    /// response.
     static func conclusion(of key: String, _ json: Bytes) -> APIChange? {
         switch APIRoute.errorCode(in: json) {
         case .unknownOutcome: nil
@@ -202,7 +205,7 @@ final class APIGateway {
         requests.submit(.api(change)) { [self] error in later { completion(error) } }
     }
 
-    /// Leaves the current handler or core step first, since that may still freeze the metadata or resign.
+    /// Runs `body` after the current handler or core step, which may still freeze the metadata or resign.
     private func later(_ body: @escaping () -> Void) {
         core.loop.schedule(after: .zero) { body() }
     }

@@ -1,5 +1,3 @@
-// Maps HTTP requests below /api/v1 to calls, and their responses to HTTP statuses.
-
 import AdminAPI
 import AdminHTTP
 import BuildInfo
@@ -15,12 +13,13 @@ struct HTTPFailure: Error {
     }
 }
 
+/// Maps HTTP requests below /api/v1 to calls, and their responses to HTTP statuses.
 struct APIRoute: Sendable {
     static let prefix = OpenAPIDocument.basePath + "/"
     private static let documentPath = prefix + "openapi.json"
     private static let operationsPrefix = prefix + "operations/"
 
-    /// Derived at the first request, on the admin server's thread.
+    /// The published calls, which are derived at the first request, on the admin server's thread.
     static let calls = Result {
         try AdminVerb.catalog.filter { !$0.endpoint.isInternal }.map { try PublishedCall($0) }
     }
@@ -29,9 +28,9 @@ struct APIRoute: Sendable {
     }
 
     let call: PublishedCall
-    /// Not parsed until the caller is authorized.
+    /// The request's body, which is not parsed until the caller is authorized.
     let body: Bytes
-    /// Nil for calls that only read.
+    /// The client's idempotency key, which is always nil for calls that only read.
     let idempotencyKey: String?
 
     /// The OpenAPI document, if the request is for it. It reveals nothing about the cluster.
@@ -121,7 +120,7 @@ struct APIRoute: Sendable {
         var result: Body
     }
 
-    /// `json`: a response of the admin protocol. Nil for a success.
+    /// Returns the error code of an admin protocol response, or nil for a success.
     static func errorCode(in json: Bytes) -> ErrorCode? {
         guard let failed: Failed = try? AdminJSON.decode(json) else { return nil }
         return ErrorCode.allCases.first { "\($0)" == failed.code } ?? .unknownOutcome

@@ -5,7 +5,7 @@ import ControllerCore
 import EventLoop
 import KVBase
 
-/// One HTTP request, until it has a response.
+/// Represents an HTTP request as the caller of an admin verb, until it has a response.
 final class HTTPCall: AdminCaller {
     let id: ConnectionID
     let principal: Principal

@@ -1,16 +1,15 @@
-// The files `heat`, `heat-nodes` and `heat-clients` in a controller's data directory: its copy of the history of load.
-
 import Checksum
 import ControllerCore
 import Glibc
 import KVBase
 import ReplicatedLog
 
+/// The files `heat`, `heat-nodes` and `heat-clients` in a controller's data directory: its copy of the history of load.
 /// The layout is an 8-byte magic that ends in the format version, the 8-byte cluster ID, the records, and a 4-byte
 /// CRC32C of all that.
 struct HeatFile: Sendable {
     private static let magic: UInt64 = 0x3130_5441_4548_4B52  // "RKHEAT01"
-    /// Far above what a history can have.
+    /// The file size limit, which is far above the size of any history.
     private static let bytesMax = 64 << 20
 
     static let kinds: [HeatPart.Kind?] = [nil] + HeatPart.Kind.allCases
@@ -18,7 +17,8 @@ struct HeatFile: Sendable {
     let path: String
     let cluster: UInt64
 
-    /// Each kind has a file of its own: controllers that do not know it would take its records for damage.
+    /// Returns the file for one kind of history. Each has its own, because older controllers would treat records of an
+    /// unknown kind as corrupt.
     func of(_ kind: HeatPart.Kind?) -> HeatFile {
         switch kind {
         case nil: self

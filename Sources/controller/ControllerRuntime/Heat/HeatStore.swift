@@ -1,7 +1,3 @@
-// This controller's load history: ingestion, queries and persistence.
-//
-// Jobs run serially off the event loop, because a month's heat map covers thousands of columns.
-
 import AdminAPI
 import ControllerCore
 import EventLoop
@@ -10,6 +6,8 @@ import Synchronization
 import SystemdSupport
 import Threads
 
+/// This controller's load history: ingestion, queries and persistence. Jobs run serially off the event loop, because a
+/// month's heat map covers thousands of columns.
 final class HeatStore {
     /// The approximate size of one response to another controller.
     private static let copyBytesMax = 256 << 10
@@ -21,7 +19,7 @@ final class HeatStore {
     /// Further queries are refused while this many wait.
     private static let waitingMax = 16
 
-    /// A controller sends these to show that it can read per-node and per-client history.
+    /// Request arguments by which a controller shows that it can read per-node and per-client history.
     private static let byNode = "node"
     private static let clientKind = "client"
 
@@ -32,7 +30,7 @@ final class HeatStore {
         var isAsked = false
     }
 
-    /// Used by jobs only, so that the loop never waits for it.
+    /// The history. Only background jobs use it, so that the event loop never waits for its lock.
     private let history = HistoryBox()
     private let path: String
     private let loop: EventLoop
@@ -49,8 +47,8 @@ final class HeatStore {
     private final class HistoryBox: Sendable {
         private struct State {
             var history = HeatHistory()
-            /// Nil until the file was read. It stays nil if a later release wrote the file, which is then left
-            /// untouched.
+            /// The file of the history, which is nil until it was read. It stays nil if a later release wrote the file,
+            /// which is then left untouched.
             var file: HeatFile?
             /// The newest change that the file holds.
             var savedChange: UInt64 = 0
@@ -126,7 +124,7 @@ final class HeatStore {
         savedAt = loop.now
     }
 
-    /// Saves what the file lacks.
+    /// Saves the unsaved history, and ends the background jobs.
     func close() {
         jobs.close()
         files.close()
@@ -135,7 +133,7 @@ final class HeatStore {
 
     // MARK: The file
 
-    /// Called twice a second. `cluster` is 0 until it is known.
+    /// Loads and saves the history when that is due. Called twice a second; `cluster` is 0 until it is known.
     func advance(cluster: UInt64) {
         if cluster != 0, loop.now >= readsAt {
             readsAt = .distantFuture
@@ -187,7 +185,7 @@ final class HeatStore {
         ask({ $0.value.knows(client: client) }, completion)
     }
 
-    /// Serves another controller, which has everything up to the mark in its request.
+    /// Responds to another controller with the history after the position in its request.
     func copy(
         for question: API.CopyHeat,
         _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void

@@ -6,14 +6,14 @@ import KVBase
 import RPC
 import WireProtocol
 
-/// The controllers of the cluster as this one sees them, and its way to introduce itself and send them admin requests.
+/// Lists the cluster's controllers, builds this controller's hello, and sends admin requests to the others.
 final class ControllerPeers {
 
     private let core: CoreDriver
     let transport: RPCTransport
     private let adminAddress: String
     private let adminScheme: String
-    /// Nil if the metadata is in etcd.
+    /// The embedded metadata backend, or nil if the metadata is in etcd.
     let metadataRaft: MetadataRaftNode?
 
     init(core: CoreDriver, transport: RPCTransport, adminAddress: String, adminScheme: String) {
@@ -24,7 +24,7 @@ final class ControllerPeers {
         metadataRaft = core.backend as? MetadataRaftNode
     }
 
-    /// Includes this controller.
+    /// Describes all controllers, including this one.
     func views() -> [ControllerView] {
         core.backend.controllerViews(acting: activeTerm, admin: adminAddress).map(\.placed)
     }
@@ -39,7 +39,7 @@ final class ControllerPeers {
         return view
     }
 
-    /// Nil unless this controller is active.
+    /// This controller's term, or nil unless it is active.
     private var activeTerm: UInt64? { core.isActive ? core.controller?.term.rawValue ?? 0 : nil }
 
     func hello() -> Hello {

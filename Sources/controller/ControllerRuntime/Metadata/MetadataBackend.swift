@@ -6,29 +6,30 @@ import KVBase
 import MetadataCore
 import MetadataStore
 
-/// A metadata backend. Used only on the event loop thread.
+/// Stores the metadata and elects the active controller, with embedded Raft or etcd. Used only on the event loop
+/// thread.
 protocol MetadataBackend: AnyObject {
-    /// Leadership, readiness or the controllers changed.
+    /// Called when the leadership, the readiness or the set of controllers has changed.
     var onChange: () -> Void { get set }
-    /// The metadata cannot be kept or read any more.
+    /// Called when the metadata can no longer be stored or read.
     var onFailure: (DatabaseError) -> Void { get set }
-    /// The metadata was migrated to another backend, and this controller must follow it.
+    /// Called when the metadata was migrated to another backend, which this controller must follow.
     var onMove: (MetadataMove) -> Void { get set }
 
-    /// Nil until there is one.
+    /// The store, or nil until it has been opened.
     var metadata: (any MetadataStore)? { get }
     /// This controller's copy of the metadata, which may lag behind.
     var state: RevisionedState? { get }
-    /// 0 as long as it is not known.
+    /// The cluster's ID, or 0 while it is unknown.
     var cluster: UInt64 { get }
     /// The ID that a new cluster gets.
     var clusterCandidate: UInt64 { get }
-    /// What the hello says of this controller.
+    /// The value of `Hello.node`: this controller's replica ID in the embedded backend, and otherwise none.
     var helloNode: NodeID { get }
 
     /// A distinct number for each period in which this controller may be active; nil while it may not.
     var leadership: UInt64? { get }
-    /// No other controller can act at this moment, given that this one may.
+    /// Whether it is certain that no other controller can be active at `now`. Meaningful only with `leadership`.
     func isAlone(at now: Instant) -> Bool
     /// The controller that may be active, if it is known.
     var leader: (name: String, address: String)? { get }

@@ -1,5 +1,3 @@
-// One admin request from a controller to another one.
-
 import AdminAPI
 import EventLoop
 import FoundationEssentials
@@ -7,7 +5,8 @@ import KVBase
 import RPC
 import WireProtocol
 
-/// On the loop's thread. Keeps itself alive until `completion` was called, which is once.
+/// One admin request from a controller to another one. It runs on the event loop thread, and retains itself until it
+/// has called `completion`, exactly once.
 final class PeerRequest: RPCConnectionDelegate {
     private struct Outcome<Value: Decodable>: Decodable {
         var ok: Bool

@@ -5,6 +5,7 @@ import KVBase
 import MetadataBackup
 import Metrics
 
+/// The metrics of the metadata backup.
 struct BackupMetrics: Sendable {
     static let reasons = ["unavailable", "refused", "storage", "other"]
 
@@ -17,7 +18,7 @@ struct BackupMetrics: Sendable {
     private let lastVerify: Gauge
     private let verifiedObjects: Gauge
     private let findings: Gauge
-    /// On while this controller keeps a backup.
+    /// Exports the metrics only while this controller writes a backup.
     let keeping = MetricsSwitch()
 
     init(_ registry: MetricsRegistry) {

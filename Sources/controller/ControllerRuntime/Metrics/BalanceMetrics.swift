@@ -1,5 +1,3 @@
-// How evenly load and replicas are spread, and how well the controller predicts its own steps.
-
 import BalanceCore
 import ControllerCore
 import KVBase
@@ -7,6 +5,7 @@ import Metrics
 import ShardCore
 import Synchronization
 
+/// The metrics of how evenly load and replicas are spread, and how well the controller predicts its own steps.
 final class BalanceMetrics: Sendable {
     private static let verdicts = DecisionCheck.Verdict.allCases.filter { $0 != .pending }
 
@@ -14,7 +13,7 @@ final class BalanceMetrics: Sendable {
         var costs: [MetricSample] = []
         var imbalance: [MetricSample] = []
         var risks: [MetricSample] = []
-        /// In order of `verdicts`.
+        /// The totals of decision checks, in the order of `verdicts`.
         var checks = BalanceMetrics.verdicts.map { _ in TermTotal() }
     }
 
@@ -22,7 +21,7 @@ final class BalanceMetrics: Sendable {
     private let overloaded: Gauge
     private let budget: Gauge
     private let budgetUsed: Gauge
-    /// In order of `verdicts`.
+    /// The counters of decision checks, in the order of `verdicts`.
     private let checks: [Counter]
 
     init(_ registry: MetricsRegistry, shownBy active: MetricsSwitch) {

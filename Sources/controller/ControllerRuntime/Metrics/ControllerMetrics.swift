@@ -1,5 +1,3 @@
-// The controller's metrics. Gauges of the cluster's state are exported only while it is active.
-
 import ClusterReports
 import ControllerCore
 import EventLoop
@@ -9,6 +7,7 @@ import RPC
 import ShardCore
 import Synchronization
 
+/// The controller's metrics. Gauges of the cluster's state are exported only while it is active.
 struct ControllerMetrics: Sendable {
     static let nodeStates = ["up", "ill", "suspect", "down", "spare", "draining", "maintenance"]
     static let shardHealths = ["ok", "under_replicated", "unavailable", "misplaced"]
@@ -44,10 +43,10 @@ struct ControllerMetrics: Sendable {
     private let groups: [Gauge]
     let connections: Gauge
     let clockOffset = ClockOffset()
-    /// On while this controller is active. Standbys export nothing about the cluster, because their view is incomplete.
+    /// Exports the cluster's metrics only while this controller is active, because a standby's view is incomplete.
     private let active = MetricsSwitch()
 
-    /// Series that come and go with nodes.
+    /// The per-node series, which appear and disappear with their nodes.
     private final class Samples: Sendable {
         let list = Mutex<[MetricSample]>([])
     }
@@ -205,7 +204,7 @@ struct ControllerMetrics: Sendable {
     private static let misplaced = 3
     private static let noQuorum = 3
 
-    /// Why this controller neither acts nor could take over; nil when it can.
+    /// Returns why this controller is neither active nor able to take over, or nil if it is ready.
     func unreadiness(obstacle: String?) -> String? {
         guard isServing.value != 1 else { return nil }
         return obstacle ?? (hasLeader.value == 1 ? nil : "no active controller is known")

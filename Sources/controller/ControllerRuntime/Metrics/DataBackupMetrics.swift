@@ -1,5 +1,3 @@
-// The metrics of the data backup as the active controller sees it. Nodes have their own.
-
 import ClusterReports
 import ControllerCore
 import EventLoop
@@ -7,6 +5,7 @@ import KVBase
 import Metrics
 import ShardCore
 
+/// The metrics of the data backup as the active controller sees it. Nodes have their own.
 struct DataBackupMetrics: Sendable {
     private let risk: Gauge
     private let objective: Gauge
@@ -19,7 +18,7 @@ struct DataBackupMetrics: Sendable {
     private let findings: Gauge
     private let lastDrill: Gauge
     private let failures: Counter
-    /// On while this controller looks after a backup.
+    /// Exports the metrics only while this controller maintains a data backup.
     private let keeping = MetricsSwitch()
 
     init(_ registry: MetricsRegistry) {

@@ -1,8 +1,7 @@
-// The metrics of a controller whose metadata is in etcd.
-
 import EtcdMetadata
 import Metrics
 
+/// The metrics of a controller whose metadata is in etcd.
 struct EtcdMetrics: Sendable {
     let isUp: Gauge
     let isElected: Gauge

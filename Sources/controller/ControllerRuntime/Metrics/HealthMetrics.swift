@@ -1,9 +1,8 @@
-// The health report as metrics. They are computed for each scrape, off the event loop.
-
 import HealthCore
 import Metrics
 import Synchronization
 
+/// The health report as metrics. They are computed for each scrape, off the event loop.
 final class HealthMetrics: Sendable {
     private let latest = Mutex<(report: HealthReport?, allowsNames: Bool)>((nil, false))
 
@@ -51,7 +50,8 @@ final class HealthMetrics: Sendable {
         return report?.digests(omitting: allowsNames ? [] : [.table, .client]) ?? []
     }
 
-    /// Nil on a standby, which exports none of these. `allowsNames`: those of tables and clients.
+    /// Exports the report, which is nil on a standby. `allowsNames` permits labels with the names of tables and
+    /// clients.
     func publish(_ report: HealthReport?, allowsNames: Bool = false) {
         latest.withLock { $0 = (report, allowsNames) }
     }

@@ -1,10 +1,9 @@
-// This controller's metrics of the metadata Raft group.
-
 import KVBase
 import MetadataCore
 import Metrics
 import ReplicationCore
 
+/// This controller's metrics of the metadata Raft group.
 struct MetadataRaftMetrics: Sendable {
     private static let roles = ["follower", "candidate", "leader", "learner", "empty"]
 

@@ -1,11 +1,10 @@
-// Decides whether the controller's metrics may name tables and clients.
-
-/// Setting `metrics.names` on the routers alone must suffice, as it did when only they exported names. Their settings
-/// are not stored, so after a restart names stay hidden until a router has reported. There is no need to wait for all:
-/// a router that allows names exports them itself.
+/// Decides whether the controller's metrics may name tables and clients. Setting `metrics.names` on the routers alone
+/// must suffice, as it did when only they exported names. Their settings are not stored, so after a restart names stay
+/// hidden until a router has reported. There is no need to wait for all: a router that allows names exports them
+/// itself.
 struct MetricNamePolicy {
     private let isEnabled: Bool
-    /// By router name, from its last report. One that is down stays here.
+    /// Whether each router hides names, from its last report. The entry of a router that is down remains.
     private var hidesNames: [String: Bool] = [:]
 
     /// `isEnabled`: this controller's own setting.

@@ -1,12 +1,11 @@
-// The metrics of operations and load.
-
 import ControllerCore
 import KVBase
 import Metrics
 import ShardCore
 import Synchronization
 
-/// Groups and shards are labelled by their rank in load, so that the number of series is bounded.
+/// The metrics of operations and load. Groups and shards are labelled by their rank in load, so that the number of
+/// series is bounded.
 struct OperationMetrics: Sendable {
     static let kinds: [OperationRecord.Kind] = [
         .replaceReplica, .addReplica, .replaceNode, .drain, .transfer, .split, .move, .merge,
@@ -25,12 +24,12 @@ struct OperationMetrics: Sendable {
         var copiedRecords = TermTotal()
     }
 
-    /// In order of `kinds`.
+    /// The gauges of running operations, in the order of `kinds`.
     private let inFlight: [Gauge]
     private let percents: [Gauge]
     private let paused: Gauge
     private let proposals: [Gauge]
-    /// In order of `kinds`, and of `results`.
+    /// The counters of finished operations, indexed like `kinds` and then like `results`.
     private let ended: [[Counter]]
     private let durations: [DurationHistogram]
     private let copies: Gauge

@@ -1,5 +1,3 @@
-// The metrics of quorum tables: owners that lack copies, and work that waits for unresponsive owners.
-
 import ControllerCore
 import KVBase
 import Metrics
@@ -7,6 +5,7 @@ import QuorumCore
 import ShardCore
 import Synchronization
 
+/// The metrics of quorum tables: owners that lack copies, and work that waits for unresponsive owners.
 struct OwnerMetrics: Sendable {
     static let states = ["whole", "changing", "short"]
 

@@ -1,10 +1,9 @@
-// The metrics of the cluster's security, which the active controller exports.
-
 import ControllerCore
 import KVBase
 import Metrics
 import SecurityCore
 
+/// The metrics of the cluster's security, which the active controller exports.
 struct SecurityMetrics: Sendable {
     private static let modes: [SecurityMode] = [.open, .accept, .require]
 
@@ -13,7 +12,7 @@ struct SecurityMetrics: Sendable {
     private let refused: Counter
     private let tokens: Gauge
     let failedLogins: Counter
-    /// On while this controller acts.
+    /// Exports the metrics only while this controller is active.
     private let active = MetricsSwitch()
 
     init(_ registry: MetricsRegistry) {

@@ -1,9 +1,8 @@
-// Turns a total of the active controller into increments of a counter.
-
 import ControllerCore
 import KVBase
 
-/// The total restarts with each term, while the counter lasts as long as the process.
+/// Turns a total of the active controller into increments of a counter. The total restarts with each term, while the
+/// counter lasts as long as the process.
 struct TermTotal: Sendable {
     private var last: (term: Term, total: UInt64)?
 

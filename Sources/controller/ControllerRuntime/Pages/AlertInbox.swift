@@ -1,5 +1,3 @@
-// Holds the alerts that Alertmanager posts to this controller, until the loop drains them.
-
 import AdminHTTP
 import ClusterReports
 import ControllerCore
@@ -7,17 +5,18 @@ import EventLoop
 import KVBase
 import Synchronization
 
-/// Filled by the admin server's thread, emptied by the loop.
+/// Holds the alerts that Alertmanager posts to this controller, until the loop drains them. The admin server's thread
+/// fills it.
 final class AlertInbox: Sendable {
-    /// Every controller gets the alerts, so one that takes over within this time logs those that its predecessor
-    /// missed.
+    /// How long an alert is retained. Every controller gets the alerts, so one that takes over within this time logs
+    /// those that its predecessor missed.
     private static let memory = Nanoseconds.seconds(60)
     private static let countMax = 1_000
     private static let textBytesMax = 400
-    /// Labels that tell nothing within one cluster.
+    /// The labels that are omitted from an alert's text, because they add nothing within one cluster.
     private static let common: Set<String> = ["alertname", "cluster", "job", "severity"]
 
-    /// As Alertmanager posts it to a webhook, as far as it is of use here.
+    /// The fields that are needed from Alertmanager's webhook payload.
     private struct Notification: Decodable {
         struct Alert: Decodable {
             var status: String
@@ -55,7 +54,7 @@ final class AlertInbox: Sendable {
         }
     }
 
-    /// `KVDiskLow (disk 0, instance node-3:7400)`.
+    /// Converts a posted alert, whose name becomes, for example, `KVDiskLow (disk 0, instance node-3:7400)`.
     private static func alert(_ alert: Notification.Alert) -> Alert {
         let labels = alert.labels.filter { !common.contains($0.key) }.sorted { $0.key < $1.key }
             .map { "\($0.key) \($0.value)" }
@@ -66,7 +65,7 @@ final class AlertInbox: Sendable {
             links: EventLinks(alertLabels: alert.labels.mapValues(plain)))
     }
 
-    /// One line of text that is not too long.
+    /// Reduces `text` to one line of bounded length.
     private static func plain(_ text: String) -> String {
         String(
             decoding: text.utf8.prefix(textBytesMax).map { $0 < 0x20 ? 0x20 : $0 }, as: UTF8.self)

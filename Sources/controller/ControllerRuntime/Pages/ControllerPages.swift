@@ -9,7 +9,7 @@ import MetadataStore
 import RPC
 import Synchronization
 
-/// Published by the loop; read by the admin server's thread.
+/// The data for the controller's HTTP pages. The event loop publishes it, and the admin server's thread reads it.
 final class ControllerPages: Sendable {
     private let queues = Mutex("{}\n")
     private let reason = Mutex<String?>(nil)
@@ -37,7 +37,7 @@ final class ControllerPages: Sendable {
         daemon.addDebugPage("queues") { [self] _ in .json(queues.withLock { $0 }) }
     }
 
-    /// As far as they are known.
+    /// The scrape targets of the nodes, which are empty until they are known.
     var nodes: [ScrapeTarget] { targets.withLock { $0["kvnode"] ?? [] } }
 
     func publish(targets: [String: [ScrapeTarget]]) { self.targets.withLock { $0 = targets } }

@@ -7,10 +7,11 @@ import Daemon
 import FoundationEssentials
 import KVBase
 
+/// Serves the installed runbooks, to which alerts link.
 enum RunbookPages {
     private static let path = "/runbooks/"
 
-    /// The page of a finding or an alert, by its code in capitals or not. Off the loop: it reads files.
+    /// Returns the runbook of a finding or alert code, ignoring case. It reads files, so call it off the event loop.
     static func runbook(_ asked: String) throws(DatabaseError) -> Runbook {
         guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks) else {
             throw DatabaseError(
@@ -34,7 +35,7 @@ enum RunbookPages {
         return Runbook(code, page: page, index: text("README") ?? "")
     }
 
-    /// Adds nothing where they are not installed.
+    /// Adds the route `/runbooks/`, unless no runbooks are installed.
     static func add(to daemon: DaemonContext) {
         guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks) else { return }
         let files = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []

@@ -10,7 +10,7 @@ import ShardCore
 import WireProtocol
 
 struct ScrapeTarget: Hashable, Encodable {
-    /// As kvctl calls it.
+    /// The daemon's name, as kvctl shows it.
     var name: String
     /// The address that serves its metrics.
     var address: String
@@ -53,13 +53,14 @@ struct TargetMemory {
         seen = seen.filter { now - $0.value.at <= Self.length }
     }
 
-    /// Sorted by name.
+    /// The remembered targets, sorted by name.
     var targets: [ScrapeTarget] { seen.values.map(\.target).sorted { $0.name < $1.name } }
 }
 
 /// Builds the lists of targets from this controller's copy of the metadata.
 struct ScrapeTargetFinder {
-    /// This is also the delay of the first list, by which time all running daemons have connected.
+    /// The time between two updates. It is also the delay of the first list, by which time all running daemons have
+    /// connected.
     static let interval = Nanoseconds.seconds(5)
 
     private var controllers = TargetMemory()

@@ -8,7 +8,8 @@ import SecurityCore
 import ShardCore
 
 extension SecurityState {
-    /// Nil if the peer has no role. Unauthenticated callers get here only if authentication is optional, and have full access.
+    /// Returns the peer's operator role, or nil. Unauthenticated callers get here only if authentication is optional,
+    /// and have full access.
     func role(ofPeer speaker: RemotePeer) -> OperatorRole? {
         switch speaker {
         case .nobody: return .admin

@@ -16,11 +16,11 @@ import WireProtocol
 final class CertificateService {
     private struct Requester {
         var connection: ConnectionID
-        /// SubjectPublicKeyInfo, DER.
+        /// The requester's public key, as SubjectPublicKeyInfo in DER.
         var publicKey: Bytes
         /// The hosts at which clients and browsers reach the requester.
         var hosts: [String]
-        /// Nil for a request that is not audited.
+        /// The arguments for the audit log, or nil if the request is not audited.
         var arguments: [String: JSONValue]?
     }
 
@@ -106,7 +106,8 @@ final class CertificateService {
         }
     }
 
-    /// Nil unless the certificate is valid, and was issued by this cluster for this identity and key.
+    /// Returns when the certificate was issued, or nil unless it is valid and this cluster issued it for this identity
+    /// and key.
     private func issueTime(
         of der: Bytes, for identity: Identity, _ publicKey: Bytes, _ state: SecurityState
     ) -> UInt64? {
@@ -191,7 +192,7 @@ final class CertificateService {
                 ).der, state: visible)
     }
 
-    /// Omits the secrets. Nil for renewals, which are not audited.
+    /// Returns the request's arguments without secrets, or nil for a renewal, which is not audited.
     private static func auditedArguments(_ request: AdmissionRequest) -> [String: JSONValue]? {
         let method: String
         switch request.proof {

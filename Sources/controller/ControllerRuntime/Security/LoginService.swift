@@ -67,13 +67,13 @@ final class LoginService {
 
 /// Pending password checks, each of which is slow.
 final class PasswordQueue {
-    /// Each check takes 50 ms.
+    /// The most checks that may wait. Each takes 50 ms.
     static let waitingMax = 200
     /// Extra capacity for addresses with nothing waiting, so that a few addresses cannot block all logins.
     static let waitingReserve = 200
     /// The limit per address, so that password guessing does not delay other addresses.
     static let waitingPerNetworkMax = 10
-    /// Capped, because a legitimate user may share the address.
+    /// The longest delay of a check. It is capped because a legitimate user may share the attacker's address.
     private static let delayMax = Nanoseconds.seconds(10)
 
     let jobs: BackgroundJobs
@@ -96,7 +96,7 @@ final class PasswordQueue {
         return min(throttle.wait(for: user, from: address, now: now), Self.delayMax)
     }
 
-    /// `isCorrect` is nil if the password was not checked.
+    /// Ends a check that `enter` admitted. `isCorrect` is nil if the password was not checked.
     func leave(_ user: String, from address: SocketAddress, isCorrect: Bool?, now: Instant) {
         let network = LoginThrottle.network(of: address.host)
         waiting[network] = waiting[network].flatMap { $0 > 1 ? $0 - 1 : nil }

@@ -1,15 +1,14 @@
-// On whose behalf an admin call runs.
-
 import ControllerCore
 import RPC
 import SecurityCore
 
+/// The caller on whose behalf an admin call runs.
 enum Principal {
     /// The other end of an RPC connection, a console user, or an anonymous HTTP client.
     case peer(RemotePeer)
     case token(APIToken)
 
-    /// Nil if it is not authenticated.
+    /// The caller's name in the audit log, or nil if the caller is not authenticated.
     var auditName: String? {
         switch self {
         case .peer(.member(let identity)): identity.description

@@ -11,7 +11,7 @@ import WireProtocol
 /// Holds the signing keys of the CAs, and distributes the root secret from which they derive. Controllers push it to
 /// their peers' registered addresses. It cannot be requested, even with a certificate forged from a stolen secret.
 final class RootSecretExchange {
-    /// Rebuilt when the secret or the CAs change.
+    /// Caches the signing keys, which are derived again when the secret or the CAs change.
     private struct DerivedKeys {
         var secret: Bytes = []
         var authorities: [CertificateAuthority] = []
@@ -59,7 +59,7 @@ final class RootSecretExchange {
     /// The signing CA. Nil if there is none or this controller lacks its root secret.
     var signer: Signer? { keyring.state.signing.flatMap { signers[$0.number] } }
 
-    /// Nil for a controller that has not responded over TLS.
+    /// Returns the CAs that a controller can sign for, or nil if it has not responded over TLS.
     func status(ofController name: String) -> RootSecretView? {
         name == core.name ? ownStatus() : responses[name]?.view
     }

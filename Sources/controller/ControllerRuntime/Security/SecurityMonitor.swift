@@ -56,7 +56,7 @@ final class SecurityMonitor {
         for session in sessions.values { session.send(state) }
     }
 
-    /// Called twice a second.
+    /// Refreshes the security state, and reports the daemons' progress to the core. Called twice a second.
     func check() {
         readState()
         rootSecret.exchange()
@@ -82,7 +82,7 @@ final class SecurityMonitor {
         core.step(.foundSecurity(keyring.state))
     }
 
-    /// Standbys learn the state from their copy of the metadata.
+    /// Loads the security state from this controller's copy of the metadata, which is how standbys learn it.
     private func readState() {
         guard let copy = core.backend.state else { return }
         guard let record = copy.get(Security.storeKey) else { return adoptOpenMode(copy) }

@@ -7,7 +7,7 @@ import WireProtocol
 /// first daemon that connects from another machine.
 final class AdvertisedAddress {
     private let configured: String
-    /// Nil until the host is known.
+    /// The host at which other machines reach this one, or nil until it is known.
     private(set) var host: String?
 
     init(_ configured: String) {
@@ -21,7 +21,7 @@ final class AdvertisedAddress {
 
     var text: String { SocketAddress.text(configured, reachedAt: host ?? "127.0.0.1") }
 
-    /// Tells where the peer runs. The machine is empty for this one.
+    /// Returns the machine on which the peer runs, which is empty if it is this one.
     func sighting(of connection: RPCConnection) -> NodeRegistration.Sighting {
         let there = connection.remoteAddress
         guard !there.isLoopback, there.host != connection.localAddress?.host else {

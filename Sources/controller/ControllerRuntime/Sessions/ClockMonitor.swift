@@ -12,7 +12,7 @@ final class ClockMonitor {
     private let sessions: SessionTable
     private let peers: ControllerPeers
     private let offset: ClockOffset
-    /// Nil on the active controller.
+    /// The standby's connection to the active controller. Nil on the active controller itself.
     private var link: ClockLink?
 
     init(core: CoreDriver, sessions: SessionTable, peers: ControllerPeers, offset: ClockOffset) {
@@ -22,7 +22,7 @@ final class ClockMonitor {
         self.offset = offset
     }
 
-    /// Called twice a second.
+    /// Measures the clock offsets. Called twice a second.
     func compare() {
         let role = core.role
         if role.isActive { offset.takeOwn(now: core.loop.now) }
@@ -37,7 +37,8 @@ final class ClockMonitor {
         core.step(.clocksAhead(clocksAhead()))
     }
 
-    /// A daemon whose clock was too far ahead stays listed until it is within half the bound.
+    /// Returns the connections whose peer's clock is too far ahead. Each stays listed until its offset is within half
+    /// the bound.
     private func clocksAhead() -> [ConnectionID] {
         for session in sessions.values {
             let bound = ClockOffset.warningBound.count / (session.isClockAhead ? 2 : 1)

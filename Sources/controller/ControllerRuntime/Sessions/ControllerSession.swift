@@ -33,7 +33,7 @@ final class ControllerSession: RPCConnectionDelegate {
     /// Table requests that wait until the map has been sent.
     var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []
     var requestsWaiting = 0
-    /// The result of the last check by `ClockMonitor`.
+    /// Whether the last check by `ClockMonitor` found the peer's clock too far ahead.
     var isClockAhead = false
     /// The peer's replica of the metadata group, once it has introduced itself.
     var member: ReplicaID?
@@ -66,7 +66,7 @@ final class ControllerSession: RPCConnectionDelegate {
         delegate.didClose(self, reason: reason)
     }
 
-    /// Nil unless the peer is a node or router.
+    /// The name of the node or router on this connection, or nil for other peers.
     var daemonName: DaemonName? {
         guard let peer = connection.peer else { return nil }
         return switch peer.role {
@@ -76,12 +76,13 @@ final class ControllerSession: RPCConnectionDelegate {
         }
     }
 
-    /// A frozen process keeps its connection, but stops reporting.
+    /// Whether the peer has stopped reporting, as a frozen process does while its connection stays open.
     func isSilent(now: Instant) -> Bool {
         reportedAt.map { now - $0 > DaemonSample.staleAfter } ?? false
     }
 
-    /// Daemons of the first release do not. If sent the role again, they would register and ask for the map again.
+    /// Whether the peer supports format versions. Daemons of the first release do not, and would register and request
+    /// the map again if the role were resent.
     var knowsFormatVersions: Bool { connection.peer.map { $0.formatVersions != .first } ?? false }
 
     // MARK: Sending
@@ -113,7 +114,7 @@ final class ControllerSession: RPCConnectionDelegate {
         }
     }
 
-    /// Does nothing unless the peer is a node or router that supports authentication.
+    /// Sends the security state, if the peer is a node or router that supports authentication.
     func send(_ state: SecurityState) {
         guard let peer = connection.peer, peer.role == .node || peer.role == .router,
             peer.formatVersions.highest >= FormatVersion.authentication.rawValue, state.number > 0

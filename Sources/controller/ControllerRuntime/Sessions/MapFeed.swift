@@ -12,7 +12,7 @@ import WireProtocol
 final class MapFeed {
     private struct EncodedMap: Sendable {
         var revision: Revision
-        /// All connections share these bytes.
+        /// The encoded map, which all connections share.
         var frames: [Bytes]
     }
 
@@ -79,7 +79,7 @@ final class MapFeed {
         }
     }
 
-    /// Does nothing while a map of this scope is being encoded.
+    /// Starts encoding the map off the loop, unless a map of this scope is already being encoded.
     private func encode(_ scope: MapScope, of controller: Controller) {
         guard encoding.insert(scope).inserted else { return }
         jobs.run("map") { () throws(DatabaseError) -> EncodedMap in

@@ -9,7 +9,7 @@ import MetadataCore
 import ReplicatedLog
 
 extension ControllerServerSettings {
-    /// Nil when the metadata is not in etcd; throws when the settings contradict each other.
+    /// Returns the etcd settings, or nil if the metadata is not in etcd. Throws if the settings contradict each other.
     static func etcd(
         _ settings: Settings, _ startAction: MetadataStartAction, _ data: String, _ address: String,
         _ adminAddress: String
@@ -67,7 +67,7 @@ extension ControllerServerSettings {
         settings.text("etcd.prefix") { $0 == EtcdMemory.knownPrefix(in: data + "/etcd") }
     }
 
-    /// etcd at these endpoints, with what the settings say of certificates and users.
+    /// Returns the etcd settings for these endpoints, with the configured certificates and user.
     static func etcd(
         _ settings: Settings, _ endpoints: [String], _ prefix: String, _ data: String,
         _ address: String, _ adminAddress: String

@@ -39,7 +39,7 @@ struct ControllerServerSettings: Sendable {
     var keyring: KeyringSettings
     /// Controllers that may admit this one.
     var joinsAt: [SocketAddress]
-    /// Empty when there is no admin HTTP.
+    /// The address of the admin HTTP server, or empty if there is none.
     var adminAddress: String
     /// `http` or `https`.
     var adminScheme: String
@@ -168,7 +168,7 @@ extension ControllerServerSettings {
         return access(data + "/etcd", F_OK) == 0 ? "" : nil
     }
 
-    /// The last move of the metadata that this controller knows of.
+    /// The last metadata migration that this controller knows of.
     var move: MetadataMove? {
         switch startAction {
         case .configured: nil
@@ -178,7 +178,7 @@ extension ControllerServerSettings {
 
     var backendKind: MetadataBackendKind { etcd == nil ? .embedded : .etcd }
 
-    /// Nil unless the settings name a backend that the metadata has left, and then what to change in them.
+    /// Advice on what to change if the settings name a backend that the metadata has left, and otherwise nil.
     var staleness: String? { MetadataStartAction.objection(to: configured, after: move) }
 
     /// Where others reach this controller.

@@ -12,12 +12,13 @@ struct DaemonVersions {
     /// The latest hello of each router and when it was last connected, by name and address.
     private(set) var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
 
-    /// A router that is connected returns with the next `record`.
+    /// Forgets a router. If it is still connected, the next `record` adds it again.
     mutating func forget(router name: String) {
         routers = routers.filter { $0.value.hello.name != name }
     }
 
-    /// A router that is not connected is remembered for `wait`, or until one of its name connects from another address.
+    /// Records the connected routers. A disconnected one is remembered for `wait`, or until one of its name connects
+    /// from another address.
     mutating func record(_ connected: [Hello], keeping wait: Nanoseconds, now: Instant) {
         routers = routers.filter { _, router in
             now - router.seenAt <= wait && !connected.contains { $0.name == router.hello.name }
@@ -63,7 +64,7 @@ final class UpgradeCoordinator {
 
     func forget(router name: String) { versions.forget(router: name) }
 
-    /// Must be called at least twice a second.
+    /// Advances the format upgrade. It must be called at least twice a second.
     func check() {
         let upgrade = core.backend.formatUpgrade
         versionGauge.set(Int64(upgrade.formatVersion.rawValue))
@@ -92,7 +93,8 @@ final class UpgradeCoordinator {
         peers.metadataRaft?.mark(upgrade.admitted, for: upgrade.closing?.number ?? 0)
     }
 
-    /// Every controller marks its own copy. The active one asks repeatedly, because one may return with an empty disk.
+    /// Asks each other controller whether it has marked its copy. This is repeated, because one may return with an
+    /// empty disk.
     private func askForMarks() {
         guard peers.metadataRaft != nil else { return }
         for view in peers.views() where view.name != core.name {
@@ -120,7 +122,7 @@ final class UpgradeCoordinator {
         }
     }
 
-    /// Every standby connects to the active controller, with either backend.
+    /// Returns the latest hello of a standby, each of which connects to the active controller with either backend.
     private func hello(ofController name: String) -> Hello? {
         sessions.values.filter {
             $0.connection.peer?.role == .controller && $0.connection.peer?.name == name

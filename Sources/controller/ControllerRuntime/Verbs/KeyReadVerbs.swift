@@ -65,8 +65,8 @@ struct KeyReadVerbs {
             })
     }
 
-    /// No role grants access to records, so a user's own rules apply. Anonymous callers have those of the user
-    /// `default`. Nil: unrestricted.
+    /// Returns the caller's permissions on keys, or nil if they are unrestricted. No role grants access to records, so
+    /// a user's own rules apply. Anonymous callers have those of the user `default`.
     private func keyPermissions(
         of caller: any AdminCaller
     ) throws(DatabaseError) -> CompiledPermissions? {

@@ -11,7 +11,8 @@ final class LoadVerbs {
     private let context: AdminContext
     private let pages: DaemonPages
     private let jobs: ConsoleJobs
-    /// Each open console page calls `who` every few seconds, and the sizes take a walk over all shards.
+    /// Caches the table sizes, which take a walk over all shards, because each open console page calls `who` every few
+    /// seconds.
     private var tableCache = CachedCheck<[TableView]>()
 
     init(context: AdminContext, pages: DaemonPages) {

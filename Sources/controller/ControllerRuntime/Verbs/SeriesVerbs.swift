@@ -12,7 +12,7 @@ struct SeriesVerbs {
     let context: AdminContext
     let health: HealthReporter
 
-    /// More lines cannot be told apart in one graph.
+    /// The most lines in one graph, beyond which they cannot be distinguished.
     private static let linesMax = 8
 
     func showSeries(_ call: APICall<API.MetricSeries>) throws(DatabaseError) {
@@ -59,7 +59,7 @@ struct SeriesVerbs {
         return values.map { $0.map { Double($0) / divisor } }
     }
 
-    /// Nil for the whole cluster.
+    /// Returns the daemon that the request names, or nil for the whole cluster.
     private func daemon(of request: API.MetricSeries) throws(DatabaseError) -> DaemonName? {
         guard request.kind == nil || request.node != nil else {
             throw DatabaseError(.invalidRequest, "kind requires the argument node")
@@ -80,7 +80,7 @@ struct SeriesVerbs {
         return daemon
     }
 
-    /// A member that sends no telemetry has empty series, and a former member keeps its history.
+    /// Whether the daemon is a member, even one that sends no telemetry, or a former member with a history.
     private func hasSeries(_ daemon: DaemonName) -> Bool {
         if health.telemetry.latest(of: daemon, now: context.core.loop.now) != nil { return true }
         return switch daemon.kind {

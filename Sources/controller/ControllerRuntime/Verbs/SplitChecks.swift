@@ -1,5 +1,3 @@
-// Asks the leader of `_keys` whether it would accept a split, for a dry run. Only it knows whether there are pages.
-
 import ControllerCore
 import EventLoop
 import KVBase
@@ -7,7 +5,8 @@ import RPC
 import ShardCore
 import WireProtocol
 
-/// The core takes no part, because a dry run must leave no trace in it.
+/// Asks the leader of `_keys` whether it would accept a split, for a dry run. Only it knows whether there are pages.
+/// The core is not involved, because a dry run must leave no trace in it.
 final class SplitChecks {
     enum Verdict {
         case accepted
@@ -21,15 +20,15 @@ final class SplitChecks {
         var completion: (Verdict) -> Void
     }
 
-    /// Well below the time for which clients wait.
+    /// How long to wait for the leader, which is well below the timeout of clients.
     private static let timeout = Nanoseconds.seconds(3)
     private static let retryDelay = Nanoseconds.milliseconds(50)
 
     private let core: CoreDriver
     private let sessions: SessionTable
-    /// By the ID of their command.
+    /// The pending checks, by the ID of their command.
     private var pending: [UInt64: Check] = [:]
-    /// Counts down, while the IDs of the core's commands count up from 1.
+    /// The next command ID. It counts down, so that it never collides with the core's IDs, which count up from 1.
     private var nextID = UInt64.max
 
     init(core: CoreDriver, sessions: SessionTable) {

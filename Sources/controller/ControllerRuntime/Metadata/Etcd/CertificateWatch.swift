@@ -1,5 +1,3 @@
-// Watches the expiry of this controller's etcd client certificate and of etcd's CA.
-
 import Cryptography
 import EtcdMetadata
 import EventLoop
@@ -9,8 +7,8 @@ import ReplicatedLog
 import Synchronization
 import SystemdSupport
 
-/// Rereads the certificate files periodically, because they are replaced while the controller runs. It reads on a
-/// background thread, because their file system may hang.
+/// Watches the expiry of this controller's etcd client certificate and of etcd's CA. It rereads the files periodically,
+/// because they are replaced while the controller runs, and on a background thread, because their file system may hang.
 final class CertificateWatch {
     struct File: Sendable {
         /// The value of the metric's label `use`.
@@ -34,7 +32,7 @@ final class CertificateWatch {
         func set(_ values: [Int64]) { known.withLock { $0 = values } }
     }
 
-    /// Reads once, blocking, and then from time to time.
+    /// Reads the files once, blocking, and then periodically.
     init(_ files: [File], loop: EventLoop, log: ComponentLog, registry: MetricsRegistry) {
         self.files = files
         self.log = log
@@ -56,10 +54,10 @@ final class CertificateWatch {
         }
     }
 
-    /// Seconds since 1970; 0 for an unreadable file.
+    /// The expiry of each file in seconds since 1970, or 0 if it is unreadable.
     var latest: [(use: String, seconds: Int64)] { zip(files, expiries.values).map { ($0.use, $1) } }
 
-    /// Waits for the reading under way.
+    /// Waits for the read in progress.
     func close() { jobs.close() }
 
     private func refresh() {

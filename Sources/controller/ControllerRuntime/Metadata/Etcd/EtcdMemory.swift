@@ -7,8 +7,9 @@ import MetadataCore
 import ReplicatedLog
 import SystemdSupport
 
-/// The file `seen`, which has one line: the cluster ID in hexadecimal, the store's last revision, and `etcd.prefix`. It
-/// is written off the loop. Revisions survive every migration, so a lower one under the same prefix is an older state.
+/// Detects that etcd has lost or rolled back the metadata. It writes the file `seen` off the loop, with one line: the
+/// cluster ID in hexadecimal, the last revision, and `etcd.prefix`. Revisions survive every migration, so a lower one
+/// under the same prefix is an older state.
 final class EtcdMemory {
     struct Record: Hashable, Sendable {
         var cluster: UInt64
@@ -16,7 +17,7 @@ final class EtcdMemory {
         var prefix: String
     }
 
-    /// The record may be this old, so a restart does not notice the loss of more recent changes.
+    /// The time between two writes of the file. A restart does not notice the loss of more recent changes.
     private static let interval = Nanoseconds.seconds(10)
 
     private let path: String

@@ -13,6 +13,7 @@ import MetadataStore
 import ReplicatedLog
 import SystemdSupport
 
+/// The metadata backend in etcd.
 final class EtcdNode: MetadataBackend {
     struct Settings: Sendable {
         var etcd: EtcdSettings
@@ -22,9 +23,9 @@ final class EtcdNode: MetadataBackend {
         var adminAddress: String
         /// How long this controller still counts as active after it has died, in seconds.
         var sessionSeconds: UInt64
-        /// Holds the lock file and the lease ID of the last session.
+        /// The directory for the lock file and the lease ID of the last session.
         var directory: String
-        /// The move that brought the metadata here, when there was one.
+        /// The migration that brought the metadata to etcd, if there was one.
         var move: MetadataMove?
     }
 
@@ -226,7 +227,8 @@ final class EtcdNode: MetadataBackend {
         isRecognized = true
     }
 
-    /// The process stays up only to report the loss, because any decision would contradict what the nodes know.
+    /// Logs that etcd has lost the metadata. The process stays up only to report that, because any decision would
+    /// contradict what the nodes know.
     private func logLoss(_ failure: DatabaseError) {
         guard !isLossLogged else { return }
         isLossLogged = true
@@ -376,8 +378,8 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: The lease of the last session
 
-    /// An earlier process on this directory has ended, because this one holds the lock. Its session is revoked at once,
-    /// so that a restart need not wait for it to expire.
+    /// Returns the etcd lease of the previous process on this directory, which has exited, since this one holds the
+    /// lock. Revoking that lease spares a restart the wait for its expiry.
     private static func earlierLease(_ path: String) throws(DatabaseError) -> UInt64 {
         guard let bytes = try DurableFile.read(path) else { return 0 }
         return UInt64(String(decoding: bytes, as: UTF8.self)) ?? 0

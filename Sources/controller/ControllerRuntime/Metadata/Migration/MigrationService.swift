@@ -28,7 +28,7 @@ final class MigrationService: MigrationRunnerDelegate {
     private let participant: MigrationParticipant
     /// The migration that this controller runs, or the last one that failed.
     private var runner: MigrationRunner?
-    /// A failure that enters the audit log when this controller is active again.
+    /// A failed migration, which is added to the audit log when this controller is active again.
     private var unaudited: (error: DatabaseError, request: MigrationMarker.Request)?
     /// The finished migration that this controller follows, and since when.
     private var following: (move: MetadataMove, since: Instant)?
@@ -105,7 +105,7 @@ final class MigrationService: MigrationRunnerDelegate {
             staleness: settings.staleness, marked: peers.metadataRaft?.marked)
     }
 
-    /// Responds when the checks are over. A dry run ends there.
+    /// Starts a migration, and responds once its checks are complete. A dry run ends there.
     func migrate(_ call: APICall<API.MigrateMetadata>) throws(DatabaseError) {
         let arguments = call.request
         let to = try backendKind(arguments.to)

@@ -11,15 +11,15 @@ import WireProtocol
 
 /// One outgoing connection to another controller.
 final class MetadataRaftLink: RPCConnectionDelegate {
-    /// Beyond this many unsent bytes messages are dropped: replication repeats what matters.
+    /// Beyond this many unsent bytes, messages are dropped, and Raft retransmits them as needed.
     static let backlogBytesMax = 64 << 20
 
     let place: ControllerIntroduction.Place
     private var client: RPCClient?
     private unowned let links: MetadataRaftLinks
-    /// The other side has said that it is the replica this link is for.
+    /// Whether the peer has confirmed that it is the replica which this link should reach.
     private(set) var isIntroduced = false
-    /// Why there is no connection, or none that is of use.
+    /// Why there is no usable connection.
     private(set) var lastError: DatabaseError?
 
     init(
@@ -35,7 +35,7 @@ final class MetadataRaftLink: RPCConnectionDelegate {
     /// The peer's hello; nil while there is no connection.
     var peer: Hello? { client?.connection?.peer }
 
-    /// Where the other side reaches this machine; nil while there is no connection.
+    /// This machine's address on the connection, or nil while there is no connection.
     var ownHost: String? { client?.connection?.localAddress?.host }
 
     func close() { client?.close() }
@@ -89,7 +89,7 @@ final class MetadataRaftLinks {
     let transport: RPCTransport
     let hello: () -> Hello
     let log: ComponentLog
-    /// The controllers as the settings name them.
+    /// The controllers that the settings list.
     private let peers: [MetadataRaftNode.Peer]
     private(set) var links: [MetadataRaftLink] = []
     var opened: (MetadataRaftLink) -> Void = { _ in }
@@ -110,7 +110,7 @@ final class MetadataRaftLinks {
         links.first { $0.place.replica == replica }
     }
 
-    /// Makes `places` the controllers that are dialled; connections to others are closed.
+    /// Connects to the controllers in `places`, and closes the connections to all others.
     func update(_ places: [ControllerIntroduction.Place]) {
         let gone = links.filter { !places.contains($0.place) }
         links.removeAll { link in gone.contains { $0 === link } }

@@ -36,7 +36,7 @@ extension MetadataRaftNode: MetadataBackend {
             + (waitReason.isEmpty ? "" : ": \(waitReason)")
     }
 
-    /// This controller's copy is the store.
+    /// Reads the local replica, which is the store itself in this backend.
     func readStored(
         _ prefixes: [Bytes],
         _ completion: @escaping (Result<[MetadataRecord], DatabaseError>) -> Void

@@ -15,12 +15,13 @@ import SystemdSupport
 import Threads
 import WireProtocol
 
+/// The embedded metadata backend.
 final class MetadataRaftNode {
     struct Settings: Sendable {
         var name: String
         /// Where the others reach this controller.
         var address: String
-        /// The founding members, this one included; empty for one alone.
+        /// The initial members, including this controller. Empty for a single controller.
         var peers: [Peer]
         /// False after a migration to this backend, so that lost metadata is not replaced by a new cluster.
         var mayFound = true
@@ -30,7 +31,7 @@ final class MetadataRaftNode {
         var directory: String
         var olderDirectory: String
         var logStorage: any MetadataLogStorage = MetadataLogFiles()
-        /// Log bytes since the newest snapshot at which the next one is due.
+        /// A new snapshot is due once the log has grown by this many bytes since the last one.
         var snapshotAfterBytes = 16 << 20
         var tuning = MetadataReplica.tuning
     }
@@ -60,11 +61,11 @@ final class MetadataRaftNode {
     /// The upgrade finalization for which the directory is marked; 0 for none.
     private(set) var marked: UInt64 = 0
     private var isMarking = false
-    /// The last write of the identity failed: the file may have its mark or that of `identity`.
+    /// Whether the last write of the identity failed, so that the file may have either the old or the new marker.
     private var isMarkUnsure = false
-    /// Nil until this controller is a member.
+    /// The store, which is nil until this controller is a member of the group.
     private(set) var store: RaftMetadataStore?
-    /// Leadership came or went; called at the end of a turn.
+    /// Called at the end of an event loop turn in which this controller gained or lost the leadership.
     var onChange: () -> Void = {}
     var onFailure: (DatabaseError) -> Void = { _ in }
     var onMove: (MetadataMove) -> Void = { _ in }
@@ -86,7 +87,7 @@ final class MetadataRaftNode {
     private var rosterSeen = ControllerRoster()
     private var strays: [Stray] = []
     var senders: [MetadataSnapshotSender] = []
-    /// The members for which a snapshot is being encoded. For look-up only.
+    /// The members for which a snapshot is being encoded.
     var encoding: Set<ReplicaID> = []
     var receiver: MetadataSnapshotReceiver?
     /// No snapshot from the leader is accepted while this is set.
@@ -121,7 +122,7 @@ final class MetadataRaftNode {
         links.closed = { [unowned self] in closed($0) }
     }
 
-    /// Opens what is there, founds the group alone, or waits for the others.
+    /// Opens the existing replica, bootstraps a group of one, or waits for the other controllers.
     func start() throws(DatabaseError) {
         let known = try files.convert(
             older: settings.olderDirectory, name: settings.name, address: settings.address,
@@ -145,7 +146,7 @@ final class MetadataRaftNode {
         ) { [unowned self] in tick() }
     }
 
-    /// The end of a turn: requests go to the group, records to the disk.
+    /// Proposes this turn's requests to the group, and submits its log records to the disk.
     func endTurn() {
         guard !isClosed else { return }
         repeat {
@@ -158,7 +159,7 @@ final class MetadataRaftNode {
         } while isChanged
     }
 
-    /// Writes what was submitted and lets go of the directory.
+    /// Writes the submitted records, and closes the log.
     func close() {
         guard !isClosed else { return }
         isClosed = true
@@ -187,12 +188,13 @@ final class MetadataRaftNode {
         }
     }
 
-    /// The first by name founds the group; the others wait until they are welcomed.
+    /// Whether this controller bootstraps the group, as the first by name does. The others wait to be admitted.
     private var isFounder: Bool {
         settings.peers.map(\.name).min() == settings.name
     }
 
-    /// The first image already has the format version, so that every member marks its directory when it joins.
+    /// Creates the group. Its first image has the format version, so that every member marks its directory when it
+    /// joins.
     private func found(_ cluster: UInt64) throws(DatabaseError) {
         let state = RevisionedState(
             formatVersion: settings.initialFormatVersion, program: BuildInfo.version)
@@ -416,7 +418,7 @@ final class MetadataRaftNode {
         for link in links.links where link.peer != nil && !link.isIntroduced { opened(link) }
     }
 
-    /// Controllers that answer, this one included: by the leader's heartbeats, or by connections.
+    /// The number of controllers that respond, including this one, judged by the leader's heartbeats or by connections.
     var reachableCount: Int {
         guard let replica else { return 1 }
         return replica.image.roster.members.count { isReachable($0.replica) }

@@ -51,7 +51,7 @@ final class MetadataSnapshotSender {
     }
 }
 
-/// Puts one snapshot together.
+/// Reassembles one snapshot from its chunks.
 struct MetadataSnapshotReceiver {
     let sender: ReplicaID
     let snapshot: UInt64
