@@ -256,7 +256,7 @@ final class ControllerServer: LoopService {
     /// The controllers that this one may ask for a certificate, with the active one first.
     private var certificateIssuers: [SocketAddress] {
         let leader = core.backend.leader.flatMap { try? SocketAddress.parse($0.address) }
-        return ([leader].compactMap(\.self) + settings.joinsAt).filter {
+        return ([leader].compactMap(\.self) + settings.joinAddresses).filter {
             $0.description != core.address.text
         }
     }

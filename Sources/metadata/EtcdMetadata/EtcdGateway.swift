@@ -55,7 +55,7 @@ final class EtcdGateway: Sendable {
             do throws(EtcdError) {
                 return try attempt(endpoint, path, body, until: end)
             } catch {
-                failure = heed(error, at: endpoint)
+                failure = applyRemedy(error, at: endpoint)
                 isHere = error.remedy == .again
             }
             guard case .unavailable = failure else { throw failure }
@@ -84,7 +84,7 @@ final class EtcdGateway: Sendable {
             let time = nanoseconds(timeout(of: EtcdPath.authenticate, at: endpoint))
             try haveToken(endpoint, monotonicNow() + time)
         } catch {
-            return heed(error, at: endpoint)
+            return applyRemedy(error, at: endpoint)
         }
         var request = request(endpoint, path, body)
         request.timeout = nil
@@ -94,9 +94,9 @@ final class EtcdGateway: Sendable {
             }
             lines.finish()
             if let broken = lines.broken { return broken }
-            if let error = lines.error { return heed(error, at: endpoint) }
+            if let error = lines.error { return applyRemedy(error, at: endpoint) }
             guard response.isSuccess else {
-                return heed(
+                return applyRemedy(
                     EtcdError(response, from: settings.endpoints[endpoint]), at: endpoint)
             }
             // A watch that was refused its token may say no more than that it is over.
@@ -114,7 +114,7 @@ final class EtcdGateway: Sendable {
     // MARK: Helpers
 
     /// Applies the error's remedy, such as another endpoint or token, to the next request.
-    private func heed(_ error: EtcdError, at endpoint: Int) -> EtcdFailure {
+    private func applyRemedy(_ error: EtcdError, at endpoint: Int) -> EtcdFailure {
         switch error.remedy {
         case .again, .none: break
         case .elsewhere: moveOn(from: endpoint)

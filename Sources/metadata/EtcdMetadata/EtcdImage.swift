@@ -86,14 +86,14 @@ struct EtcdImageReader {
         if first.records.count > 1, let record = first.records[1].first {
             image.election = EtcdElectionRecord(record)
         }
-        try readAside(into: &image)
+        try readControlKeys(into: &image)
         if image.head.sequence != known || known == nil {
             image.state = try readState(image)
         }
         return image
     }
 
-    private func readAside(into image: inout EtcdImage) throws(DatabaseError) {
+    private func readControlKeys(into image: inout EtcdImage) throws(DatabaseError) {
         for prefix in [layout.alive, layout.controller, layout.lease, layout.part] {
             try pages(prefix, image.revision) { (record) throws(DatabaseError) in
                 switch layout.place(of: record.key) {

@@ -72,7 +72,7 @@ public final class EtcdMetadataStore: MetadataStore {
     private var lagsSince: Instant?
     private var needsLoad = false
     /// Whether the caller observed an older head than this copy has.
-    var isDoubted = false
+    var needsHeadCheck = false
     /// The store's own background requests are not sent before this time.
     private var retryAt = Instant.origin
     private var following: UInt64 = 0
@@ -132,7 +132,7 @@ public final class EtcdMetadataStore: MetadataStore {
     public var sequence: UInt64 { mirror.head.sequence }
 
     /// Schedules a check, because etcd was seen to hold less than this copy.
-    public func doubt() { isDoubted = true }
+    public func doubt() { needsHeadCheck = true }
 
     /// Fails the store permanently, because etcd holds the wrong metadata.
     public func abandon(_ reason: String) {
@@ -257,7 +257,7 @@ public final class EtcdMetadataStore: MetadataStore {
                 let mayRetry = clock() >= retryAt
                 if mayRetry { endLeases() }
                 guard !waiting.isEmpty else {
-                    if mayRetry { tidy() }
+                    if mayRetry { cleanUp() }
                     return
                 }
                 work = EtcdWork(waiting.removeFirst())

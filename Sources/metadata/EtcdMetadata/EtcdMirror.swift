@@ -161,19 +161,19 @@ struct EtcdMirror {
                 group.append((layout.place(of: events[index].record.key), events[index]))
                 index += 1
             }
-            for (place, event) in group { takeAside(place, event) }
-            if let event = try takeMutation(group, revision) { made.append(event) }
+            for (place, event) in group { applyControlEvent(place, event) }
+            if let event = try applyMutationEvents(group, revision) { made.append(event) }
         }
         return made
     }
 
     /// Applies an event for a key that is not part of the mutations.
-    private mutating func takeAside(_ place: EtcdLayout.Place, _ event: EtcdEvent) {
+    private mutating func applyControlEvent(_ place: EtcdLayout.Place, _ event: EtcdEvent) {
         switch place {
         case .alive(let id):
             if event.isDeletion { alive.remove(id) } else { alive.insert(id) }
         case .part(let writer, let sequence, let index):
-            takePart(writer, sequence, index, event)
+            applyPartEvent(writer, sequence, index, event)
         case .controller(let name):
             controllers.removeAll { $0.name == name }
             if !event.isDeletion, let entry = try? EtcdControllerEntry(event.record.value) {
@@ -186,7 +186,7 @@ struct EtcdMirror {
         }
     }
 
-    private mutating func takePart(
+    private mutating func applyPartEvent(
         _ writer: UInt64, _ sequence: UInt64, _ index: Int, _ event: EtcdEvent
     ) {
         // Ignore the parts of mutations that have been applied already.
@@ -200,7 +200,7 @@ struct EtcdMirror {
         }
     }
 
-    private mutating func takeMutation(
+    private mutating func applyMutationEvents(
         _ group: [(EtcdLayout.Place, EtcdEvent)], _ revision: UInt64
     ) throws(DatabaseError) -> MetadataEvent? {
         guard let written = group.last(where: { $0.0 == .head })?.1 else { return nil }

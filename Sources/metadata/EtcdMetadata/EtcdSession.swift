@@ -9,7 +9,7 @@ import Threads
 
 /// A controller's lease and candidacy in etcd. One thread owns it, and a worker calls etcd.
 public final class EtcdSession {
-    private struct Beat: Sendable {
+    private struct KeepAliveResult: Sendable {
         var lease: UInt64 = 0
         /// The lease's remaining time according to etcd, counted from before the request.
         var seconds: UInt64 = 0
@@ -28,7 +28,7 @@ public final class EtcdSession {
     private let entry: EtcdControllerEntry
     private let seconds: UInt64
     private let worker: WorkerThread
-    private let inbox: EtcdInbox<Beat>
+    private let inbox: EtcdInbox<KeepAliveResult>
     private var beganAt = Instant.origin
     private var isNamed = false
     private var isClosed = false
@@ -36,7 +36,7 @@ public final class EtcdSession {
     private var earlier: UInt64
 
     /// Whether a keep-alive is in flight.
-    public private(set) var isBeating = false
+    public private(set) var isKeepAliveInFlight = false
     /// The session's etcd lease, or 0 while there is none.
     public private(set) var lease: UInt64 = 0
     /// No other controller can be elected in place of this session before this time.
@@ -76,13 +76,13 @@ public final class EtcdSession {
     /// Renews the session and checks the election; with `campaigns`, it claims a vacant one. Call
     /// it a few times per session length. `known` is the newest known mutation.
     public func beat(now: Instant, known: UInt64, campaigns: Bool) {
-        guard !isBeating, !isClosed else { return }
-        isBeating = true
+        guard !isKeepAliveInFlight, !isClosed else { return }
+        isKeepAliveInFlight = true
         self.known = known
         beganAt = now
         let (earlier, lease, isNamed) = (earlier, lease, isNamed)
         worker.submit { [gateway, layout, entry, seconds, inbox] in
-            var beat = Beat(lease: lease, isNamed: isNamed)
+            var beat = KeepAliveResult(lease: lease, isNamed: isNamed)
             do throws(EtcdFailure) {
                 if earlier != 0 { try gateway.revoke(earlier) }
                 try Self.carryOut(
@@ -97,7 +97,7 @@ public final class EtcdSession {
     /// Applies the result of the last keep-alive.
     public func flush(now: Instant) {
         for beat in inbox.take() {
-            isBeating = false
+            isKeepAliveInFlight = false
             if beat.failure == nil { earlier = 0 }
             outage = beat.failure
             lease = beat.lease
@@ -138,7 +138,7 @@ public final class EtcdSession {
     // MARK: The thread
 
     private static func carryOut(
-        _ beat: inout Beat, _ gateway: EtcdGateway, _ layout: EtcdLayout,
+        _ beat: inout KeepAliveResult, _ gateway: EtcdGateway, _ layout: EtcdLayout,
         _ entry: EtcdControllerEntry,
         _ seconds: UInt64, campaigns: Bool
     ) throws(EtcdFailure) {

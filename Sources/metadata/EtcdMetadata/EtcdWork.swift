@@ -269,13 +269,13 @@ extension EtcdMetadataStore {
     }
 
     /// Does cleanup work while no request is pending.
-    func tidy() {
+    func cleanUp() {
         if outage != nil {
             // Whether etcd is back.
             return call(isFull ? .probe : .confirm)
         }
-        if isDoubted {
-            isDoubted = false
+        if needsHeadCheck {
+            needsHeadCheck = false
             return call(.confirm)
         }
         guard fence != .closed else { return }

@@ -16,14 +16,14 @@ struct MembershipWork: Sendable {
     /// A controller counts as live if it has responded within this time.
     static let silenceMax = Nanoseconds.milliseconds(1_000)
 
-    var lookAt = Instant.origin
+    var checkAt = Instant.origin
     var token: UInt64 = 0
     var isUnderWay = false
 
     mutating func ended(_ token: UInt64, _ error: DatabaseError?, now: Instant) {
         guard token == self.token else { return }
         isUnderWay = false
-        if error != nil { lookAt = now + Self.pause }
+        if error != nil { checkAt = now + Self.pause }
     }
 }
 
@@ -39,8 +39,8 @@ extension MetadataReplica {
     }
 
     mutating func workOnMembership(now: Instant, into effects: inout MetadataEffects) {
-        guard now >= memberships.lookAt, !memberships.isUnderWay, core.canPropose else { return }
-        memberships.lookAt = now + MembershipWork.interval
+        guard now >= memberships.checkAt, !memberships.isUnderWay, core.canPropose else { return }
+        memberships.checkAt = now + MembershipWork.interval
         let membership = core.membership
         if membership.isJoint { return }
         for member in image.roster.members where member.isLeaving {

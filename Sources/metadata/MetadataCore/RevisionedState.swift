@@ -96,13 +96,13 @@ public struct RevisionedState: Sendable {
         var behind = prefix
         behind[behind.count - 1] += 1
         var found: [MetadataRecord] = []
-        func take(_ key: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer) -> Bool {
+        func collect(_ key: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer) -> Bool {
             found.append(Self.record(key: Bytes(key), stored: stored))
             return true
         }
         let first = UnsafeRawBufferPointer(start: nil, count: 0)
-        prefix.withUnsafeBytes { records.scan(from: first, to: $0, take) }
-        behind.withUnsafeBytes { records.scan(from: $0, to: nil, take) }
+        prefix.withUnsafeBytes { records.scan(from: first, to: $0, collect) }
+        behind.withUnsafeBytes { records.scan(from: $0, to: nil, collect) }
         return found
     }
 

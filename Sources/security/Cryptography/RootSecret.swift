@@ -29,7 +29,7 @@ public enum RootSecret {
         }
         let former = state.authorities.lazy.filter { $0.phase == .leaving }
             .compactMap { Self.signer(for: $0, rootSecret: rootSecret) }.first
-        return former.map { signer.vouched(by: $0) } ?? signer
+        return former.map { signer.crossSigned(by: $0) } ?? signer
     }
 
     /// Derives the CA with this number from the newest secret. Nil if the root secret is invalid.

@@ -26,12 +26,12 @@ public struct Signer: Sendable {
     }
 
     /// Returns this CA cross-signed by `former`, for peers that trust only the former one.
-    public func vouched(by former: Signer) -> Signer {
-        var vouched = self
-        vouched.certificate = Self.make(
+    public func crossSigned(by former: Signer) -> Signer {
+        var crossSigned = self
+        crossSigned.certificate = Self.make(
             .authority(name), serial: certificate.serial, publicKey: key.publicKey,
             validity: Self.validity, issuer: former.certificate, key: former.key)
-        return vouched
+        return crossSigned
     }
 
     /// Issues a certificate for `identity`. `publicKey` must be a valid SubjectPublicKeyInfo in DER, and `validity` is

@@ -16,7 +16,7 @@ public struct FailedLogins: Sendable {
 
     private static let pauseMin = Nanoseconds.seconds(60)
     private static let pauseMax = Nanoseconds.seconds(3_600)
-    private static let memory = Nanoseconds.seconds(86_400)
+    private static let retention = Nanoseconds.seconds(86_400)
 
     private var pending: Report?
     private var nextReport = Instant.origin
@@ -31,7 +31,7 @@ public struct FailedLogins: Sendable {
     /// The failures since the last report; nil if there are none, or no report is due.
     public mutating func takeReport(now: Instant) -> Report? {
         guard let report = pending, now >= nextReport else { return nil }
-        if now - nextReport >= Self.memory { pause = Self.pauseMin }
+        if now - nextReport >= Self.retention { pause = Self.pauseMin }
         pending = nil
         nextReport = now + pause
         pause = min(pause * 2, Self.pauseMax)

@@ -8,7 +8,7 @@ public struct LoginThrottle: Sendable {
     private static let delayMin = Nanoseconds.milliseconds(100)
     private static let delayMax = Nanoseconds.seconds(10)
     /// The count restarts after this long without a wrong password.
-    private static let memory = Nanoseconds.seconds(600)
+    private static let retention = Nanoseconds.seconds(600)
     private static let sourcesMax = 10_000
 
     private struct Source: Hashable {
@@ -39,7 +39,7 @@ public struct LoginThrottle: Sendable {
     ) -> Nanoseconds {
         let source = Source(user: user, network: Self.network(of: address.host))
         guard let record = records[source] else { return .zero }
-        guard now < record.next + Self.memory else {
+        guard now < record.next + Self.retention else {
             records[source] = nil
             return .zero
         }
@@ -55,7 +55,7 @@ public struct LoginThrottle: Sendable {
     public mutating func failed(_ user: String, from address: SocketAddress, now: Instant) {
         let source = Source(user: user, network: Self.network(of: address.host))
         if records[source] == nil, records.count >= Self.sourcesMax {
-            records = records.filter { now < $0.value.next + Self.memory }
+            records = records.filter { now < $0.value.next + Self.retention }
             // Trying ever new names adds one entry each. A client with so many addresses evades any
             // limit.
             if records.count >= Self.sourcesMax {

@@ -28,7 +28,7 @@ final class CertificateEnroller {
     }
 
     /// The time allowed for trying all controllers.
-    private static let patience = Nanoseconds.seconds(15)
+    private static let timeout = Nanoseconds.seconds(15)
     /// Validity starts an hour before issue, so a slower clock would reject a new certificate.
     /// Limiting the offset to half of that, in seconds, leaves a safe margin.
     private static let clockOffsetMax: Int64 = 1_800
@@ -63,7 +63,7 @@ final class CertificateEnroller {
         client = RPCClient(
             transport: transport, addresses: application.controllers,
             hello: { Hello(role: .joiner, cluster: 0, name: name) }, delegate: self)
-        timer = loop.schedule(after: Self.patience) { [weak self] in
+        timer = loop.schedule(after: Self.timeout) { [weak self] in
             guard let self else { return }
             end(.unanswered(lastError ?? DatabaseError(.unavailable, "no controller answers")))
         }

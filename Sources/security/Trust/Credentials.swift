@@ -27,9 +27,9 @@ public struct Credentials: Sendable {
     var unsaved: Set<SecurityDirectory.File> = []
     /// Whether this daemon and a controller rejected each other's certificates, because one was
     /// revoked or the CA was rotated while the daemon was down.
-    var isOutside = false
+    var isRejected = false
     /// Why a controller refused the renewal that `isRejected` triggered. Only a join token helps then.
-    private var dismissal: String?
+    private var renewalRefusal: String?
     /// The number of a join token that failed while this daemon still had a certificate, and is not tried again.
     private var spentToken: UInt64?
     /// Whether host names were requested since the start. The signer may have omitted some.
@@ -103,11 +103,11 @@ public struct Credentials: Sendable {
     }
 
     /// The contents of the files for an operator's own CA.
-    typealias Shown = (key: PrivateKey, chain: [Certificate], roots: [Certificate])
+    typealias ExternalFiles = (key: PrivateKey, chain: [Certificate], roots: [Certificate])
 
     static func read(
         _ files: KeyringSettings.Files, for identity: Identity
-    ) throws(DatabaseError) -> Shown {
+    ) throws(DatabaseError) -> ExternalFiles {
         func refuse(_ path: String, _ why: String) -> DatabaseError {
             DatabaseError(.invalidRequest, "\(path) \(why)")
         }
@@ -140,7 +140,7 @@ public struct Credentials: Sendable {
 
     /// Chooses between the reloaded certificate and the current one: a certificate that peers would refuse does not
     /// replace one that they accept. The CAs are updated anyway, since one may have been removed for a reason.
-    func usable(of read: Shown) -> (Shown, objection: String?) {
+    func usable(of read: ExternalFiles) -> (ExternalFiles, objection: String?) {
         let objection = Self.objection(to: read)
         guard objection != nil, let key = content.key else { return (read, objection) }
         let kept = (key, content.chain, read.roots)
@@ -148,7 +148,7 @@ public struct Credentials: Sendable {
     }
 
     /// Returns why a daemon with the same CAs would reject the certificate now, or nil if it would accept it.
-    private static func objection(to shown: Shown) -> String? {
+    private static func objection(to shown: ExternalFiles) -> String? {
         guard shown.chain[0].isForBothSides else {
             return
                 "the certificate's extended key usage must include both serverAuth and clientAuth"
@@ -165,7 +165,7 @@ public struct Credentials: Sendable {
 
     /// Adopts the files' contents, and returns whether anything changed.
     @discardableResult
-    mutating func take(_ shown: Shown) -> Bool {
+    mutating func take(_ shown: ExternalFiles) -> Bool {
         guard
             shown.chain.map(\.der) != content.chain.map(\.der)
                 || shown.roots.map(\.der) != roots.map(\.der)
@@ -200,7 +200,7 @@ public struct Credentials: Sendable {
             content.rootSecret = rootSecret
             unsaved.insert(.seal)
         }
-        guard settings.foundsClosed, token == nil, content.state == nil,
+        guard settings.bootstrapsWithAuthentication, token == nil, content.state == nil,
             content.chain.isEmpty || settings.files != nil
         else { return }
         content.state = SecurityState(
@@ -212,7 +212,7 @@ public struct Credentials: Sendable {
     private mutating func firstAuthorities() throws(DatabaseError) -> [CertificateAuthority] {
         guard roots.isEmpty else { return Self.authorities(roots[...]) }
         if content.rootSecret == nil {
-            guard settings.foundsAlone else {
+            guard settings.bootstrapsAlone else {
                 throw DatabaseError(
                     .invalidRequest,
                     "security.mode = require: the controllers of a new cluster need the same CA"
@@ -268,8 +268,8 @@ extension Credentials {
 
     private var wantedStep: Step {
         if signer != nil { return .sign }
-        guard isVoid else {
-            if isOutside, case .success(let token)? = token, token.number != spentToken,
+        guard isMissingOrRevoked else {
+            if isRejected, case .success(let token)? = token, token.number != spentToken,
                 !trusted.contains(where: { SHA256.digest($0.publicKey) == token.fingerprint })
             {
                 return .ask(.token(token))
@@ -285,7 +285,7 @@ extension Credentials {
         let joining =
             "run kvctl join-token create --role \(identity.kind.rawValue) and set join.token to the result"
         guard certificate == nil else {
-            return .stuck(dismissal ?? "its certificate was revoked: \(joining)")
+            return .stuck(renewalRefusal ?? "its certificate was revoked: \(joining)")
         }
         return switch state.mode {
         case .open: .rest
@@ -296,10 +296,12 @@ extension Credentials {
     }
 
     /// Whether the certificate is missing or revoked, regardless of its expiry.
-    var isVoid: Bool { dismissal != nil || certificate.map(state.isRevoked) ?? true }
+    var isMissingOrRevoked: Bool {
+        renewalRefusal != nil || certificate.map(state.isRevoked) ?? true
+    }
 
     func isGood(at now: UInt64) -> Bool {
-        !isVoid && certificate?.validity.contains(Int64(now / 1_000)) == true
+        !isMissingOrRevoked && certificate?.validity.contains(Int64(now / 1_000)) == true
     }
 
     /// The signer of a controller that has the cluster's root secret.
@@ -334,7 +336,9 @@ extension Credentials {
     }
 
     /// Whether the daemon needs a new certificate, rather than merely wanting one.
-    func isInNeed(at now: UInt64) -> Bool { isVoid || isOutside || isDue(Int64(now / 1_000)) }
+    func isInNeed(at now: UInt64) -> Bool {
+        isMissingOrRevoked || isRejected || isDue(Int64(now / 1_000))
+    }
 
     /// When to renew, in seconds since 1970: after a third of the lifetime, plus up to a sixth by
     /// the random part of the serial number, so that daemons do not all renew together.
@@ -355,7 +359,7 @@ extension Credentials {
     /// Keeps the key unless its certificate was revoked, since it may then be compromised. Returns
     /// whether there is a new key, which must be durable before any request.
     mutating func prepareKey() -> Bool {
-        let isRevoked = certificate != nil && isVoid
+        let isRevoked = certificate != nil && isMissingOrRevoked
         guard content.key == nil || isRevoked else { return false }
         content.key = PrivateKey()
         (content.chain, content.hostChain) = ([], [])
@@ -365,27 +369,29 @@ extension Credentials {
     /// Handles a `claim` that was refused or, unless `isAnswered`, reached no controller. Returns
     /// whether there is another way to try.
     mutating func failed(_ claim: Claim, _ error: DatabaseError, isAnswered: Bool) -> Bool {
-        guard isOutside, !isVoid else { return false }
+        guard isRejected, !isMissingOrRevoked else { return false }
         switch claim {
         case .token(let token): spentToken = token.number
         // Anything else may be over soon.
         case .renewal where isAnswered && [.refused, .unauthenticated].contains(error.code):
-            dismissal = error.message
+            renewalRefusal = error.message
         case .renewal, .membership: return false
         }
         return true
     }
 
     /// Records that a controller has accepted this daemon.
-    mutating func isHeard() { (isOutside, dismissal, spentToken) = (false, nil, nil) }
+    mutating func recordAcceptance() {
+        (isRejected, renewalRefusal, spentToken) = (false, nil, nil)
+    }
 
     /// Signs this controller's own certificate. Precondition: `step` returned `.sign`.
     mutating func sign(at now: UInt64) {
         guard let signer else { preconditionFailure("the CA root secret is missing") }
         // Asking another controller would not yield more host names.
         hasAskedForHosts = true
-        isHeard()
-        takeCertificate(of: signer, at: now)
+        recordAcceptance()
+        adoptCertificate(of: signer, at: now)
     }
 
     /// Signs a first certificate with the root secret of a controller whose files this daemon can
@@ -397,13 +403,13 @@ extension Credentials {
             !settings.directories.isEmpty, Identity.isValidName(identity.name),
             let signer = Self.signer(neighbour.rootSecret, known)
         else { return false }
-        takeCertificate(of: signer, at: now)
+        adoptCertificate(of: signer, at: now)
         _ = learn(identity.kind == .node ? known.withoutPasswords : known)
         unsaved.formUnion([.key, .certificate, .host, .state])
         return true
     }
 
-    private mutating func takeCertificate(of signer: Signer, at now: UInt64) {
+    private mutating func adoptCertificate(of signer: Signer, at now: UInt64) {
         _ = prepareKey()
         guard let key = content.key else {
             preconditionFailure(
@@ -454,7 +460,7 @@ extension Credentials {
         }
         content.chain = chain
         hasAskedForHosts = true
-        isHeard()
+        recordAcceptance()
         // With a token, a daemon may come from another cluster, whose state does not count here.
         if case .token = claim,
             !trusted.contains(where: { $0.publicKey == chain[1].publicKey })

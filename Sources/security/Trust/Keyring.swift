@@ -31,8 +31,8 @@ public final class Keyring {
     private let clock: () -> UInt64
     private let directory: SecurityDirectory
     private let jobs: BackgroundJobs
-    private let applicant: CertificateEnroller
-    private let figures = Figures()
+    private let enroller: CertificateEnroller
+    private let shared = SharedState()
     private var refusals = RefusalLog()
     private var repeated = RepeatedRefusals()
     private var contexts = Contexts()
@@ -46,7 +46,7 @@ public final class Keyring {
     private var isApplying = false
     /// Limits renewals after refusals, since one controller, as with a wrong clock, may keep
     /// refusing.
-    private var nextComplaint = Instant.origin
+    private var nextForcedRenewal = Instant.origin
     /// No step is taken before this time, unless something changes.
     private var nextStep = Instant.origin
     private var isClosed = false
@@ -59,7 +59,7 @@ public final class Keyring {
     }
 
     /// Values that the admin server's thread reads.
-    private final class Figures: Sendable {
+    private final class SharedState: Sendable {
         /// When the own certificate ends, in seconds since 1970; 0 without one.
         let end = Atomic<Int64>(0)
         /// The incoming connections that this daemon refused, by error code.
@@ -72,8 +72,8 @@ public final class Keyring {
 
     private static let tickInterval = Nanoseconds.seconds(1)
     /// The time between checks when all is well, and after a refusal.
-    private static let restInterval = Nanoseconds.seconds(60)
-    private static let complaintInterval = Nanoseconds.seconds(600)
+    private static let idleInterval = Nanoseconds.seconds(60)
+    private static let forcedRenewalInterval = Nanoseconds.seconds(600)
     /// The time until a retry if no controller could be reached.
     private static let retryInterval = Nanoseconds.seconds(5)
     /// The period over which daemons spread their renewals after the signing CA has changed.
@@ -91,7 +91,7 @@ public final class Keyring {
         self.clock = clock
         directory = SecurityDirectory(credentials.settings.directories, operations: operations)
         jobs = BackgroundJobs(loop)
-        applicant = CertificateEnroller(loop: loop, clock: clock)
+        enroller = CertificateEnroller(loop: loop, clock: clock)
         for remark in credentials.remarks { log.warning(remark) }
         if credentials.settings.acceptsOtherClusters {
             log.notice(
@@ -125,11 +125,11 @@ public final class Keyring {
     /// Schedules a renewal after a controller has refused this daemon. Its result shows whether the certificate was
     /// revoked, since a revoked daemon never receives that state.
     private func wasRefused(by address: SocketAddress) {
-        guard !credentials.isOutside, certificate != nil, loop.now >= nextComplaint,
+        guard !credentials.isRejected, certificate != nil, loop.now >= nextForcedRenewal,
             controllers().contains(address)
         else { return }
-        credentials.isOutside = true
-        nextComplaint = loop.now + Self.complaintInterval
+        credentials.isRejected = true
+        nextForcedRenewal = loop.now + Self.forcedRenewalInterval
         nextStep = loop.now
     }
 
@@ -142,8 +142,8 @@ public final class Keyring {
         if error.code == .unauthenticated {
             repeated.record(address.host, error.message, now: loop.now)
         }
-        let reason = Figures.reasons.contains(error.code) ? error.code : .refused
-        figures.refusals.withLock { $0[reason, default: 0] += 1 }
+        let reason = SharedState.reasons.contains(error.code) ? error.code : .refused
+        shared.refusals.withLock { $0[reason, default: 0] += 1 }
         // Without any authentication, a refusal is not a misconfiguration.
         guard state.number > 0,
             let times = refusals.take(error.message, from: address.host, at: loop.now)
@@ -155,13 +155,13 @@ public final class Keyring {
     }
 
     public func register(in metrics: MetricsRegistry) {
-        let figures = figures
+        let shared = shared
         metrics.collector(
             "kv_connections_refused_total", .counter,
             "Connections from other daemons and tools that this daemon rejected, by reason."
         ) {
-            let counts = figures.refusals.withLock { $0 }
-            return Figures.reasons.map {
+            let counts = shared.refusals.withLock { $0 }
+            return SharedState.reasons.map {
                 MetricSample(
                     labels: [MetricLabel("reason", "\($0)")], value: Double(counts[$0] ?? 0))
             }
@@ -170,7 +170,7 @@ public final class Keyring {
             "kv_security_certificate_expiry_timestamp_seconds", .gauge,
             "When this daemon's certificate, or a CA in its chain, expires, in seconds since 1970."
         ) {
-            let end = figures.end.load(ordering: .relaxed)
+            let end = shared.end.load(ordering: .relaxed)
             return end == 0 ? [] : [MetricSample(labels: [], value: Double(end))]
         }
     }
@@ -179,7 +179,7 @@ public final class Keyring {
     public var state: SecurityState { credentials.state }
     public var certificate: Certificate? { credentials.certificate }
     /// When `certificate` or a CA in its chain expires, in seconds since 1970.
-    public var chainExpiry: Int64 { figures.end.load(ordering: .relaxed) }
+    public var chainExpiry: Int64 { shared.end.load(ordering: .relaxed) }
     public var rootSecret: Bytes? { credentials.content.rootSecret }
 
     /// The TLS context for a router's Redis clients, whose certificates are optional. Nil while the router has no
@@ -214,8 +214,8 @@ public final class Keyring {
     /// Adopts a controller's state unless this daemon has one with a higher number. It takes effect
     /// at once, and is written to disk shortly after.
     public func learn(_ new: SecurityState) {
-        if credentials.isOutside { nextStep = loop.now }
-        credentials.isHeard()
+        if credentials.isRejected { nextStep = loop.now }
+        credentials.recordAcceptance()
         let before = credentials
         guard credentials.learn(new) else { return }
         credentials.unsaved.insert(.state)
@@ -290,7 +290,7 @@ public final class Keyring {
             ? nil
             : context(
                 .accepts(asks: true), content.hostChain, credentials.settings.clientTLSVersion)
-        figures.end.store(certificate.map(credentials.issuers.end) ?? 0, ordering: .relaxed)
+        shared.end.store(certificate.map(credentials.issuers.end) ?? 0, ordering: .relaxed)
     }
 
     // MARK: Files
@@ -332,13 +332,13 @@ public final class Keyring {
     /// Checks whether this daemon's certificates need any action, and takes it.
     private func step() {
         guard !isClosed, !isApplying else { return }
-        nextStep = loop.now + Self.restInterval
+        nextStep = loop.now + Self.idleInterval
         if !credentials.unsaved.isEmpty { save() }
         let now = clock()
         switch credentials.step(at: now) {
         case .rest:
             if credentials.settings.files != nil { readFiles() } else { problem = nil }
-            lookAround()
+            checkLocalController()
         case .sign:
             credentials.sign(at: now)
             credentials.unsaved.formUnion([.key, .certificate, .host])
@@ -347,7 +347,7 @@ public final class Keyring {
         case .stuck(let why):
             wait(for: why, Self.retryInterval)
             readToken()
-            lookAround()
+            checkLocalController()
         case .ask(let claim): ask(claim)
         }
         // The clock may be right again, and the certificate count.
@@ -388,7 +388,7 @@ public final class Keyring {
                 request: credentials.request(claim), context: try credentials.context(claim),
                 controllers: addresses,
                 namesOwnAddress: credentials.settings.namesOwnAddress)
-            applicant.apply(application) { [weak self] in self?.didApply($0, claim) }
+            enroller.apply(application) { [weak self] in self?.didApply($0, claim) }
         } catch {
             didApply(.refused(error), claim)
         }
@@ -402,13 +402,13 @@ public final class Keyring {
             do throws(DatabaseError) {
                 try credentials.take(admission, claim)
             } catch {
-                return wait(for: error.message, Self.restInterval)
+                return wait(for: error.message, Self.idleInterval)
             }
             credentials.unsaved.formUnion([.state, .host, .certificate])
             // Connections that began without the certificate may still fail. A renewal would then be
             // refused, since a new controller is not a member yet, and it would discard its key.
             if before.certificate == nil, identity.kind == .controller, let transport {
-                nextComplaint = loop.now + transport.helloTimeout
+                nextForcedRenewal = loop.now + transport.helloTimeout
             }
             problem = nil
             log.notice(
@@ -416,10 +416,10 @@ public final class Keyring {
                     ? "this daemon now has a certificate" : "this daemon has a new certificate",
                 [LogField("identity", identity)], event: .certificateRenewed)
             didChange()
-            nextStep = loop.now + Self.restInterval
+            nextStep = loop.now + Self.idleInterval
         case .refused(let error):
             let goesOn = credentials.failed(claim, error, isAnswered: true)
-            wait(for: error.message, goesOn ? .zero : Self.restInterval)
+            wait(for: error.message, goesOn ? .zero : Self.idleInterval)
             readToken()
         case .unanswered(let error):
             let goesOn = credentials.failed(claim, error, isAnswered: false)
@@ -442,7 +442,7 @@ public final class Keyring {
     }
 
     /// Checks again for a local controller, which may have appeared or got its root secret.
-    private func lookAround() {
+    private func checkLocalController() {
         let settings = credentials.settings
         guard settings.controller != nil, certificate == nil else { return }
         nextStep = loop.now + Self.retryInterval
@@ -468,13 +468,13 @@ public final class Keyring {
         } _: { [weak self] result in
             guard let self else { return }
             switch result {
-            case .failure(let error): wait(for: error.message, Self.restInterval)
+            case .failure(let error): wait(for: error.message, Self.idleInterval)
             case .success(let read):
                 let (shown, objection) = credentials.usable(of: read)
                 if let objection {
                     wait(
                         for: "\(files.certificate) would be refused: \(objection)",
-                        Self.restInterval)
+                        Self.idleInterval)
                 } else {
                     problem = nil
                 }

@@ -35,9 +35,9 @@ public struct KeyringSettings: Sendable {
     /// Whether to add the address from which this machine reaches the controllers to `hosts`.
     public private(set) var namesOwnAddress = false
     /// Whether this controller is founding a cluster that requires authentication.
-    public var foundsClosed = false
+    public var bootstrapsWithAuthentication = false
     /// Whether this controller is the only founder, and so may generate the root secret.
-    public var foundsAlone = true
+    public var bootstrapsAlone = true
 
     public init(identity: Identity, directories: [String]) {
         self.identity = identity

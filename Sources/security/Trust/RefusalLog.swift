@@ -10,31 +10,31 @@ struct RefusalLog {
         var reason: String
     }
 
-    private struct Note {
+    private struct Entry {
         var reportedAt: Instant
         /// The identical refusals that were suppressed since then.
-        var leftOut = 0
+        var suppressed = 0
     }
 
     static let interval = Nanoseconds.seconds(60)
     /// Bounds the entries. The log's own rate limit handles a client that varies its errors.
-    static let notesMax = 500
+    static let entriesMax = 500
 
-    private var notes: [Subject: Note] = [:]
+    private var entries: [Subject: Entry] = [:]
 
     /// Counts a refusal. If it is due to be logged, returns the occurrences since the last log entry, including this
     /// one.
     mutating func take(_ reason: String, from host: String, at now: Instant) -> Int? {
         let subject = Subject(host: host, reason: reason)
-        let known = notes[subject]
+        let known = entries[subject]
         if let known, now - known.reportedAt < Self.interval {
-            notes[subject] = Note(reportedAt: known.reportedAt, leftOut: known.leftOut + 1)
+            entries[subject] = Entry(reportedAt: known.reportedAt, suppressed: known.suppressed + 1)
             return nil
         }
-        if notes.count >= Self.notesMax {
-            notes = notes.filter { now - $0.value.reportedAt < Self.interval }
+        if entries.count >= Self.entriesMax {
+            entries = entries.filter { now - $0.value.reportedAt < Self.interval }
         }
-        if notes.count < Self.notesMax { notes[subject] = Note(reportedAt: now) }
-        return 1 + (known?.leftOut ?? 0)
+        if entries.count < Self.entriesMax { entries[subject] = Entry(reportedAt: now) }
+        return 1 + (known?.suppressed ?? 0)
     }
 }

@@ -10,7 +10,7 @@ struct RepeatedRefusals {
         var text: Substring
     }
 
-    private static let memory = Nanoseconds.seconds(10)
+    private static let retention = Nanoseconds.seconds(10)
     /// The fewest refusals that count as persistent. Fewer may be transient, as during a certificate rotation.
     private static let countMin = 3
     private static let kindsMax = 100
@@ -18,7 +18,7 @@ struct RepeatedRefusals {
     private var seen: [Cause: (reason: String, count: Int, at: Instant)] = [:]
 
     mutating func record(_ host: String, _ reason: String, now: Instant) {
-        seen = seen.filter { now - $0.value.at <= Self.memory }
+        seen = seen.filter { now - $0.value.at <= Self.retention }
         let cause = Cause(host: host, text: reason.prefix { $0 != ";" })
         let known = seen[cause]
         guard known != nil || seen.count < Self.kindsMax else { return }
@@ -27,7 +27,7 @@ struct RepeatedRefusals {
     }
 
     func list(now: Instant) -> [(host: String, reason: String)] {
-        seen.filter { $0.value.count >= Self.countMin && now - $0.value.at <= Self.memory }
+        seen.filter { $0.value.count >= Self.countMin && now - $0.value.at <= Self.retention }
             .map { ($0.key.host, $0.value.reason) }.sorted { $0 < $1 }
     }
 }

@@ -40,7 +40,7 @@ import WireProtocol
         let directory = TemporaryDirectory()
         var settings = KeyringSettings(
             identity: Identity(.controller, "c1"), directories: [directory.path + "/security"])
-        settings.foundsClosed = true
+        settings.bootstrapsWithAuthentication = true
         let credentials = try Credentials(settings)
         let controller = try SingleController { NewCluster(security: credentials.state) }
         let (core, log) = (controller.core, controller.log)

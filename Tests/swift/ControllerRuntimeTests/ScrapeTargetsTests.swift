@@ -20,7 +20,7 @@ import Testing
 
     /// Else nobody would hear that it is down.
     @Test func whoIsGoneStaysATargetForADay() {
-        var memory = TargetMemory()
+        var memory = RecentTargets()
         let start = Instant(nanoseconds: 1)
         let (one, other) = (
             ScrapeTarget(name: "b", address: "h:1"), ScrapeTarget(name: "a", address: "h:2")

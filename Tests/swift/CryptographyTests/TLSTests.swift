@@ -285,7 +285,7 @@ struct TLSTests {
 
     /// Which is not trusted itself: operators may name the authority between only.
     @Test func anAuthorityNeedsNoneAboveIt() throws {
-        let between = Signer(rootSecret: Bytes(repeating: 2, count: 32), number: 2).vouched(
+        let between = Signer(rootSecret: Bytes(repeating: 2, count: 32), number: 2).crossSigned(
             by: signer)
         let server = member(Identity(.node, "b"), by: between)
         let wire = Wire(

@@ -142,7 +142,7 @@ import Testing
     @Test func whoIsNotTakenAsksWhyAndThenByAToken() throws {
         var credentials = try admitted()
         credentials.token = .success(authorities.token(2))
-        credentials.isOutside = true
+        credentials.isRejected = true
         #expect(credentials.step(at: now) == .ask(.renewal))
         let away = DatabaseError(.unavailable, "no controller answers")
         #expect(credentials.failed(.renewal, away, isAnswered: false) == false)
@@ -153,7 +153,7 @@ import Testing
         #expect(!credentials.isGood(at: now))
         credentials.token = nil
         #expect(credentials.step(at: now) == .stuck("was revoked"))
-        credentials.isHeard()
+        credentials.recordAcceptance()
         #expect(credentials.step(at: now) == .rest)
     }
 
@@ -163,7 +163,7 @@ import Testing
         let token = Authorities(number: 2).token()
         credentials.token = .success(token)
         #expect(credentials.step(at: now) == .rest)
-        credentials.isOutside = true
+        credentials.isRejected = true
         #expect(credentials.step(at: now) == .ask(.token(token)))
         #expect(credentials.prepareKey() == false)
         let unknown = DatabaseError(.unauthenticated, "another cluster")
@@ -235,7 +235,7 @@ import Testing
             own.write("seal", RootSecretText.encode(rootSecret))
             settings.rootSecretFile = own.path + "/seal"
         }
-        (settings.foundsClosed, settings.foundsAlone) = (true, alone)
+        (settings.bootstrapsWithAuthentication, settings.bootstrapsAlone) = (true, alone)
         return (try Credentials(settings), own)
     }
 

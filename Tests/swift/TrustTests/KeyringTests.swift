@@ -91,7 +91,7 @@ private final class FullAtFirst: Sendable {
         keyring.start { [controller.address] }
         run { keyring.certificate != nil }
         transport.wasRefused(controller.address, DatabaseError(.unauthenticated, "unknown CA"))
-        #expect(keyring.certificate != nil && !keyring.credentials.isOutside)
+        #expect(keyring.certificate != nil && !keyring.credentials.isRejected)
         keyring.close()
     }
 
@@ -362,7 +362,7 @@ private final class FullAtFirst: Sendable {
         var notes = RefusalLog()
         var now = Instant.origin
         #expect(notes.take("clock", from: "a", at: now) == 1)
-        for number in 0..<2 * RefusalLog.notesMax {
+        for number in 0..<2 * RefusalLog.entriesMax {
             #expect(notes.take("\(number)", from: "b", at: now) == 1)
         }
         #expect(notes.take("clock", from: "a", at: now) == nil)

@@ -65,7 +65,7 @@ struct ArchivedKeys {
     private var pages: ArchivedPages?
     private var pageScan: Scan?
     /// A key range with too many collection pages to load at once.
-    private var crowded: KeyRange?
+    private var oversizedRange: KeyRange?
     /// The collection being read, which must be finished before the next of `matches`.
     private var collection: ArchivedCollection?
     /// The key file lines of the next response.
@@ -289,7 +289,7 @@ struct ArchivedKeys {
             let shared = ArchivedPages(of: nil, key: key, in: keyspaceTable.partitioning, at: time)
             guard let pages, pages.range == store.range || pages.range == shared.range else {
                 // Each scan looks through all recent changes, so from the second collection on, one serves many.
-                let next = pages == nil || crowded == shared.range ? store : shared
+                let next = pages == nil || oversizedRange == shared.range ? store : shared
                 (pages, pageScan) = (next, Scan(table: keyspaceTable, range: next.range))
                 return
             }
@@ -313,7 +313,7 @@ struct ArchivedKeys {
         }
         hasEnded = records.isEmpty
         if pages.owner == nil, pages.byteCount > Self.sharedPagesBytesMax {
-            (crowded, self.pages, hasEnded) = (pages.range, nil, true)
+            (oversizedRange, self.pages, hasEnded) = (pages.range, nil, true)
         } else if pages.byteCount > Self.ownPagesBytesMax {
             throw DatabaseError(
                 .refused,

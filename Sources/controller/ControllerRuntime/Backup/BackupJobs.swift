@@ -35,7 +35,7 @@ final class BackupJobs {
         var outcome: Result<JSONValue, DatabaseError>?
     }
 
-    private static let keptMax = 32
+    private static let retainedMax = 32
     private static let runningMax = 4
 
     private var jobs: [Job] = []
@@ -48,7 +48,7 @@ final class BackupJobs {
                 .overloaded,
                 "\(Self.runningMax) backup jobs are already running; wait for one to finish")
         }
-        if jobs.count >= Self.keptMax,
+        if jobs.count >= Self.retainedMax,
             let oldest = jobs.firstIndex(where: { $0.outcome != nil })
         {
             jobs.remove(at: oldest)

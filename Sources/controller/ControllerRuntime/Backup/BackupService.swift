@@ -69,7 +69,7 @@ final class BackupService: Sendable {
     private static let checkInterval = Nanoseconds.seconds(30)
 
     /// An upgrade that is being finalized ends within this time, so a shorter wait is no failure.
-    private static let formatPatience = Nanoseconds.seconds(10)
+    private static let formatGracePeriod = Nanoseconds.seconds(10)
 
     let archive: BackupArchive
     var destination: any ObjectStore { archive.destination }
@@ -122,7 +122,7 @@ final class BackupService: Sendable {
 
     /// Starts a session when this controller becomes active, and returns its number.
     func begin(cluster: UInt64) -> UInt64 {
-        metrics.keeping.isOn = true
+        metrics.enabled.isOn = true
         return send { inbox in
             inbox = Inbox(
                 session: inbox.session + 1, cluster: cluster, rest: inbox.rest,
@@ -133,7 +133,7 @@ final class BackupService: Sendable {
 
     /// Ends the session. Pending events are still stored, if the first attempt succeeds.
     func end() {
-        metrics.keeping.isOn = false
+        metrics.enabled.isOn = false
         send { inbox in
             let events = inbox.lostBefore == nil ? inbox.events : []
             inbox = Inbox(
@@ -348,7 +348,7 @@ final class BackupService: Sendable {
         guard work.writer != nil else { return }
         if let refusal = work.refusal { throw refusal }
         if awaitsFormat.load(ordering: .relaxed) {
-            guard now >= (work.behindSince ?? now) + Self.formatPatience else { return }
+            guard now >= (work.behindSince ?? now) + Self.formatGracePeriod else { return }
             throw DatabaseError(
                 .refused,
                 "encrypting the metadata backup needs format version 6: finish the upgrade "

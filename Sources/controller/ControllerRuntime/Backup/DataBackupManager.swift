@@ -20,7 +20,7 @@ final class DataBackupManager {
     private static let arrivalInterval = Nanoseconds.seconds(1)
     /// The time after which the entries that follow a gap in a log are stored, so that the gap shows as a hole in the
     /// backup.
-    private static let gapPatience = Nanoseconds.seconds(15)
+    private static let gapDelay = Nanoseconds.seconds(15)
     private static let retryInterval = Nanoseconds.seconds(15)
 
     let destination: DataBackupDestination
@@ -46,7 +46,7 @@ final class DataBackupManager {
     /// The gap that each group had reported when a forced round last found every table restorable.
     private(set) var harmlessGaps: [GroupID: LogIndex] = [:]
     private var nextAt = Instant.origin
-    private var isUnderWay = false
+    private var isRunning = false
     /// The round that is under way began before this controller last stood down.
     private var isOutdated = false
     /// The operations that wait for a catalogue. `since` is the start of their first round, or nil before it.
@@ -86,7 +86,7 @@ final class DataBackupManager {
         harmlessGaps = [:]
         nextAt = .origin
         waiting = []
-        isOutdated = isUnderWay
+        isOutdated = isRunning
         storedBefore = nil
     }
 
@@ -122,14 +122,14 @@ final class DataBackupManager {
         holes: @escaping ([BackupHole]) -> Void,
         ended: @escaping (OperationID, Result<String, DatabaseError>) -> Void
     ) {
-        guard controller.hasDataBackup, !isUnderWay else { return }
+        guard controller.hasDataBackup, !isRunning else { return }
         let present = controller.tables.elements.filter { $0.state == .active }
         let isTorn = controller.dataBackup.elements.contains(where: \.isTorn)
         let gaps = controller.dataBackup.elements.map(\.gap).filter { $0 != .none }
-        if gaps != self.gaps { (self.gaps, nextAt) = (gaps, min(nextAt, now + Self.gapPatience)) }
+        if gaps != self.gaps { (self.gaps, nextAt) = (gaps, min(nextAt, now + Self.gapDelay)) }
         guard now >= nextAt || (present != tables || isTorn != self.isTorn) && problem == nil
         else { return }
-        isUnderWay = true
+        isRunning = true
         tables = present
         self.isTorn = isTorn
         tablesSeen = Dictionary(
@@ -152,14 +152,14 @@ final class DataBackupManager {
         let awaited = operations.isEmpty ? [:] : stored
         let reportedGaps = Dictionary(
             uniqueKeysWithValues: controller.dataBackup.elements.map { ($0.group, $0.gap) })
-        let known = knownLongSince(stored, now: now)
+        let known = entriesDueToBeVisible(stored, now: now)
         upkeep.run("data-catalogue") { () throws(DatabaseError) -> DataBackupSummary in
             try Self.expect(awaited, in: archive)
             return try Self.runRound(
                 archive, present, clocks, keep: keep.count, inUse: inUse, streams: streams,
                 stored: known)
         } _: { [unowned self] result in
-            isUnderWay = false
+            isRunning = false
             guard !exchange(&isOutdated, with: false) else { return }
             // When the oldest table whose data may still be arriving was first seen.
             var arriving = Instant.distantFuture
@@ -241,7 +241,7 @@ final class DataBackupManager {
 
     /// The entries that must be visible by now, even through a mount with a stale cache. Only groups that are still
     /// uploading count.
-    private func knownLongSince(
+    private func entriesDueToBeVisible(
         _ stored: [GroupID: LogIndex], now: Instant
     ) -> [GroupID: LogIndex] {
         guard let before = storedBefore else {
@@ -258,7 +258,7 @@ final class DataBackupManager {
     private static func expect(
         _ stored: [GroupID: LogIndex], in archive: DataArchive
     ) throws(DatabaseError) {
-        let end = EventLoop.monotonicNow() + mountPatience
+        let end = EventLoop.monotonicNow() + mountCacheTimeout
         while !stored.isEmpty, let group = try archive.load().groupBehind(stored) {
             guard EventLoop.monotonicNow() < end else {
                 throw DatabaseError(.refused, isElsewhere(group, archive))
@@ -273,7 +273,7 @@ final class DataBackupManager {
     }
 
     /// A network file system may show stale content for this long.
-    private static let mountPatience = Nanoseconds.seconds(40)
+    private static let mountCacheTimeout = Nanoseconds.seconds(40)
 
     /// Merges changes, deletes expired objects and summarizes the backup. `streams` are those that quorum tables
     /// require, and `stored` is what nodes report to have uploaded.

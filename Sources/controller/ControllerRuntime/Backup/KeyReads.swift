@@ -130,7 +130,7 @@ final class KeyReads {
                     failures += 1
                     if error.code == .unavailable {
                         // The latest writes may still be on their way to the backup.
-                        guard now - firstFailure < Watermarks.patience else {
+                        guard now - firstFailure < Watermarks.timeout else {
                             throw error
                         }
                         usleep(250_000)

@@ -94,7 +94,7 @@ final class TableRestores {
     ) {
         let (id, progress) = job
         let deletion = inquiry.deletion
-        runPlanning(until: context.core.loop.now + Watermarks.patience) {
+        runPlanning(until: context.core.loop.now + Watermarks.timeout) {
             () throws(DatabaseError) -> RestoreRequest in
             let request = try Self.plan(inquiry, live, isTime: isTime, in: archive, progress)
             guard isDry else { return request }

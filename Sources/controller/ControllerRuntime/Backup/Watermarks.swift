@@ -8,12 +8,12 @@ import ShardCore
 /// drop of a table.
 final class Watermarks {
     /// How long a reader waits for recent writes to reach the backup.
-    static let patience = Nanoseconds.seconds(10)
+    static let timeout = Nanoseconds.seconds(10)
     /// The clock skew that a recovery point tolerates, in nanoseconds.
     static let clockDifferenceMax: UInt64 = 2_000_000_000
     private static let pollInterval = Nanoseconds.milliseconds(50)
     /// How long to wait for groups that do not hold the table. They matter only if it has just moved away from them.
-    private static let otherGroupsPatience = Nanoseconds.seconds(2)
+    private static let otherGroupsTimeout = Nanoseconds.seconds(2)
 
     private let core: CoreDriver
 
@@ -41,12 +41,12 @@ final class Watermarks {
         let (positions, silent) = controller.commitPositions(reportedAfter: start)
         let waited = core.loop.now - start
         let isAwaited =
-            waited < Self.otherGroupsPatience
+            waited < Self.otherGroupsTimeout
             ? !silent.isEmpty
             : controller.shards.elements.contains {
                 silent.contains($0.group) && controller.tables[$0.table]?.name == name
             }
-        guard isAwaited, waited < Self.patience else {
+        guard isAwaited, waited < Self.timeout else {
             return completion(positions.mapValues { LogPosition(index: $0.index, term: $0.term) })
         }
         core.loop.schedule(after: Self.pollInterval) { [unowned self] in

@@ -13,7 +13,7 @@ import WireProtocol
 /// The event loop side of the web console. It handles logins, and runs the same admin calls for pages as for kvctl.
 final class ConsoleService {
     /// The timeout of an HTTP call, which is longer than any verb takes.
-    private static let patience = Nanoseconds.seconds(150)
+    private static let timeout = Nanoseconds.seconds(150)
 
     private let core: CoreDriver
     private let sessions: SessionTable
@@ -61,7 +61,7 @@ final class ConsoleService {
     func maintain() {
         pages.console.publish(standbySnapshot())
         for call in sessions.httpCalls.values
-        where !core.isActive || core.loop.now - call.askedAt > Self.patience {
+        where !core.isActive || core.loop.now - call.askedAt > Self.timeout {
             let reason =
                 core.isActive ? "did not answer in time" : "became a standby during the request"
             call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))

@@ -58,7 +58,7 @@ enum ForecastChild {
     static func run() -> Never {
         // The thread would otherwise be called `exe`.
         NamedThread.nameThisThread("forecast")
-        restrain()
+        limitResources()
         var writer = ByteWriter()
         do throws(DatabaseError) {
             let (order, copy) = (try readPiece(), try readPiece())
@@ -97,7 +97,7 @@ enum ForecastChild {
     }
 
     /// Limits the resources of this process. Failures are ignored, because a forecast works without the limits.
-    private static func restrain() {
+    private static func limitResources() {
         // Any viewer can repeat a forecast that crashes, which must not fill the disk with core dumps.
         var limit = rlimit(rlim_cur: 0, rlim_max: 0)
         setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &limit)

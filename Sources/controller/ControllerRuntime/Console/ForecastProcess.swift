@@ -15,7 +15,7 @@ final class ForecastCancellation: Sendable {
 enum ForecastProcess {
     /// The timeout of a forecast, including its time in the queue. It is shorter than `ConsoleService.timeout`, so that
     /// the caller learns the reason.
-    static let patience = Nanoseconds.seconds(140)
+    static let timeout = Nanoseconds.seconds(140)
     /// This much of the child's standard error is kept.
     private static let errorBytesMax = 300
 
@@ -23,7 +23,7 @@ enum ForecastProcess {
     private static let pollInterval = Nanoseconds.milliseconds(200)
 
     /// Runs the child, and returns its response as JSON. Blocks, and leaves the calling thread at the lowest priority.
-    static func response(
+    static func run(
         _ order: ForecastOrder, for cancellation: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
     ) throws(DatabaseError) -> Bytes {
@@ -71,7 +71,7 @@ enum ForecastProcess {
                 .refused, "the forecast was superseded by a newer request from the same page")
         }
         guard EventLoop.monotonicNow() < deadline else {
-            throw failure("the simulation timed out after \(patience.count / 1_000_000_000) s")
+            throw failure("the simulation timed out after \(timeout.count / 1_000_000_000) s")
         }
     }
 

@@ -19,20 +19,20 @@ struct BackupMetrics: Sendable {
     private let verifiedObjects: Gauge
     private let findings: Gauge
     /// Exports the metrics only while this controller writes a backup.
-    let keeping = MetricsSwitch()
+    let enabled = MetricsSwitch()
 
     init(_ registry: MetricsRegistry) {
         lastSuccess = registry.gauge(
             "kvcontroller_backup_last_success_timestamp_seconds",
             "When the metadata backup was last up to date, in seconds since 1970; 0: not since the start.",
-            shownBy: keeping)
+            shownBy: enabled)
         revision = registry.gauge(
             "kvcontroller_backup_revision", "The newest revision that the backup holds.",
-            shownBy: keeping)
+            shownBy: enabled)
         lag = registry.gauge(
             "kvcontroller_backup_lag_seconds",
             "Age of the oldest change that is not in the backup; 0 when it holds everything.",
-            shownBy: keeping)
+            shownBy: enabled)
         bytes = registry.counter(
             "kvcontroller_backup_bytes_total", "Compressed bytes written to the metadata backup.")
         objects = registry.counter(
@@ -40,15 +40,15 @@ struct BackupMetrics: Sendable {
         lastVerify = registry.gauge(
             "kvcontroller_backup_last_verify_timestamp_seconds",
             "When the backup was last verified by this controller, in seconds since 1970; 0: not since the start.",
-            shownBy: keeping)
+            shownBy: enabled)
         verifiedObjects = registry.gauge(
             "kvcontroller_backup_verified_objects",
             "Objects read by the last metadata backup verification.",
-            shownBy: keeping)
+            shownBy: enabled)
         findings = registry.gauge(
             "kvcontroller_backup_verify_findings",
             "Corrupt objects and gaps found by the last metadata backup verification.",
-            shownBy: keeping)
+            shownBy: enabled)
         failures = Self.reasons.map {
             registry.counter(
                 "kvcontroller_backup_failures_total", "Failed accesses to the backup.",

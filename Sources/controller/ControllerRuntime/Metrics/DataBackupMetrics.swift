@@ -19,52 +19,52 @@ struct DataBackupMetrics: Sendable {
     private let lastDrill: Gauge
     private let failures: Counter
     /// Exports the metrics only while this controller maintains a data backup.
-    private let keeping = MetricsSwitch()
+    private let enabled = MetricsSwitch()
 
     init(_ registry: MetricsRegistry) {
         risk = registry.gauge(
             "kv_data_backup_risk_seconds",
             "Current RPO: seconds of writes that may be lost if all nodes are lost, in the group that is furthest behind.",
-            shownBy: keeping)
+            shownBy: enabled)
         objective = registry.gauge(
             "kv_data_backup_objective_seconds",
-            "The RPO to expect: data-backup.interval plus one second.", shownBy: keeping)
+            "The RPO to expect: data-backup.interval plus one second.", shownBy: enabled)
         groupsLate = registry.gauge(
             "kv_data_backup_groups_late",
             "Groups whose data backup lags by more than data-backup.interval plus one second.",
-            shownBy: keeping)
+            shownBy: enabled)
         pagesDue = registry.gauge(
             "kv_data_backup_ranges_lacking",
             "Key ranges that have no full copy in the data backup.",
-            shownBy: keeping)
+            shownBy: enabled)
         gap = registry.gauge(
             "kv_data_backup_gap_seconds",
             "Age of a gap in the data backup, after which some table has no recovery point; 0 without one.",
-            shownBy: keeping)
+            shownBy: enabled)
         catalogue = registry.gauge(
             "kv_data_backup_catalogue_timestamp_seconds",
             "When the catalogue of the backup was stored last, in seconds since 1970; 0: not since the start.",
-            shownBy: keeping)
+            shownBy: enabled)
         bytes = registry.gauge(
-            "kv_data_backup_stored_bytes", "Bytes of all objects of the backup.", shownBy: keeping)
+            "kv_data_backup_stored_bytes", "Bytes of all objects of the backup.", shownBy: enabled)
         lastVerify = registry.gauge(
             "kv_data_backup_last_verify_timestamp_seconds",
             "When the data backup was last verified, in seconds since 1970; 0: not since the start.",
-            shownBy: keeping)
+            shownBy: enabled)
         findings = registry.gauge(
             "kv_data_backup_verify_findings",
-            "Objects that the last verification found damaged or missing.", shownBy: keeping)
+            "Objects that the last verification found damaged or missing.", shownBy: enabled)
         lastDrill = registry.gauge(
             "kv_data_backup_last_drill_timestamp_seconds",
             "When a restore drill last succeeded, in seconds since 1970; 0: none in the list of operations.",
-            shownBy: keeping)
+            shownBy: enabled)
         failures = registry.counter(
             "kv_data_backup_upkeep_failures_total", "Failed checks of the backup by the controller."
         )
     }
 
     func update(_ controller: Controller, _ summary: DataBackupSummary?, now: Instant) {
-        keeping.isOn = controller.hasDataBackup
+        enabled.isOn = controller.hasDataBackup
         let lags = controller.dataBackup.elements.map { $0.lag(now: now) }
         risk.set(Int64((lags.max() ?? .zero).count / 1_000_000_000))
         let lagMax = controller.dataBackupLagMax
@@ -89,7 +89,7 @@ struct DataBackupMetrics: Sendable {
         findings.set(Int64(result.findings.count))
     }
 
-    func standDown() { keeping.isOn = false }
+    func standDown() { enabled.isOn = false }
 
     func failed(_ error: DatabaseError) { failures.increment() }
 }

@@ -10,7 +10,7 @@ import Synchronization
 final class AlertInbox: Sendable {
     /// How long an alert is retained. Every controller gets the alerts, so one that takes over within this time logs
     /// those that its predecessor missed.
-    private static let memory = Nanoseconds.seconds(60)
+    private static let retention = Nanoseconds.seconds(60)
     private static let countMax = 1_000
     private static let textBytesMax = 400
     /// The labels that are omitted from an alert's text, because they add nothing within one cluster.
@@ -36,7 +36,7 @@ final class AlertInbox: Sendable {
         }
         let now = EventLoop.monotonicNow()
         let fits = waiting.withLock { waiting in
-            waiting = waiting.filter { now - $0.value.at <= Self.memory }
+            waiting = waiting.filter { now - $0.value.at <= Self.retention }
             guard waiting.count + notification.alerts.count <= Self.countMax else { return false }
             for alert in notification.alerts.map(Self.alert) { waiting[alert.name] = (alert, now) }
             return true
@@ -49,7 +49,7 @@ final class AlertInbox: Sendable {
         let now = EventLoop.monotonicNow()
         return waiting.withLock { waiting in
             defer { waiting.removeAll() }
-            return waiting.values.filter { now - $0.at <= Self.memory }
+            return waiting.values.filter { now - $0.at <= Self.retention }
                 .sorted { ($0.at, $0.alert.name) < ($1.at, $1.alert.name) }.map(\.alert)
         }
     }

@@ -43,7 +43,7 @@ extension ScrapeTarget {
 }
 
 /// Remembers targets whose address is known only while they are connected.
-struct TargetMemory {
+struct RecentTargets {
     private static let length = Nanoseconds.seconds(86_400)
 
     private var seen: [String: (target: ScrapeTarget, at: Instant)] = [:]
@@ -63,7 +63,7 @@ struct ScrapeTargetFinder {
     /// connected.
     static let interval = Nanoseconds.seconds(5)
 
-    private var controllers = TargetMemory()
+    private var controllers = RecentTargets()
 
     /// Returns the targets by Prometheus job. `routers` are listed in addition to the stored ones.
     mutating func targets(

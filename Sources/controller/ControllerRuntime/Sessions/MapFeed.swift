@@ -17,7 +17,7 @@ final class MapFeed {
     }
 
     /// An encoded map that is unused for this long is dropped.
-    private static let keptFor = Nanoseconds.seconds(30)
+    private static let cacheLifetime = Nanoseconds.seconds(30)
     /// A follower with more unsent bytes is disconnected. It asks for the map again when it returns.
     private static let followerBytesMax = 64 << 20
 
@@ -43,7 +43,7 @@ final class MapFeed {
     func forget() { encoded = [:] }
 
     func forgetUnused(now: Instant) {
-        if !encoded.isEmpty, now - usedAt > Self.keptFor { forget() }
+        if !encoded.isEmpty, now - usedAt > Self.cacheLifetime { forget() }
     }
 
     func watch(_ session: ControllerSession, from revision: Revision, _ scope: MapScope) {

@@ -64,7 +64,7 @@ extension ControllerServerSettings {
     }
 
     static func etcdPrefix(_ settings: Settings, _ data: String) -> Kept<String> {
-        settings.text("etcd.prefix") { $0 == EtcdMemory.knownPrefix(in: data + "/etcd") }
+        settings.text("etcd.prefix") { $0 == EtcdRollbackDetector.knownPrefix(in: data + "/etcd") }
     }
 
     /// Returns the etcd settings for these endpoints, with the configured certificates and user.

@@ -34,11 +34,11 @@ struct ControllerServerSettings: Sendable {
     var files: MoveFiles
     var startAction: MetadataStartAction
     /// Returns the etcd settings for other endpoints and another prefix, with the configured credentials.
-    var etcdAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
+    var etcdSettingsAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
     var rpcAddress: SocketAddress
     var keyring: KeyringSettings
     /// Controllers that may admit this one.
-    var joinsAt: [SocketAddress]
+    var joinAddresses: [SocketAddress]
     /// The address of the admin HTTP server, or empty if there is none.
     var adminAddress: String
     /// `http` or `https`.
@@ -113,7 +113,7 @@ extension ControllerServerSettings {
         let name = core.name
         let own = peers.first { $0.name == name }
         let named = try settings.addresses("controllers")
-        joinsAt =
+        joinAddresses =
             named.isEmpty
             ? try peers.filter { $0.name != name }.map { (peer) throws(DatabaseError) in
                 try SocketAddress.parse(peer.address)
@@ -122,10 +122,10 @@ extension ControllerServerSettings {
         keyring.addHosts(
             try settings.address("listen.admin"), try settings.address("announce.admin"))
         keyring.rootSecretFile = settings.optionalString("security.seal")
-        keyring.foundsClosed =
+        keyring.bootstrapsWithAuthentication =
             settings.string("security.mode") == SecurityMode.require.name && knownName == nil
         // Others may keep their metadata in the same etcd.
-        keyring.foundsAlone = peers.count < 2 && settings.string("metadata") != "etcd"
+        keyring.bootstrapsAlone = peers.count < 2 && settings.string("metadata") != "etcd"
         guard peers.isEmpty || own != nil else {
             throw Self.refusePeers(settings, "does not name this controller, \(name)")
         }
@@ -148,7 +148,7 @@ extension ControllerServerSettings {
             configured: configured, prefix: configuredEtcd.prefix, name: name)
         etcd = try Self.etcd(settings, startAction, data, address, admin)
         if etcd != nil { core.recordBytesMax = Limits.etcdRecordBytesMax }
-        etcdAt = { (endpoints, prefix) throws(DatabaseError) in
+        etcdSettingsAt = { (endpoints, prefix) throws(DatabaseError) in
             do throws(DatabaseError) {
                 return try Self.etcd(settings, endpoints, prefix, data, address, admin)
             } catch {

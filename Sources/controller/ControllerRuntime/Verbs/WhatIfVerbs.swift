@@ -63,13 +63,13 @@ final class WhatIfVerbs {
         }
         let (copy, census) = try clusterCopy()
         let (order, deadline) = (
-            ForecastOrder(asked, census), core.loop.now + ForecastProcess.patience
+            ForecastOrder(asked, census), core.loop.now + ForecastProcess.timeout
         )
         let (cancellation, page) = (ForecastCancellation(), call.request.page)
         // A new request from the same page cancels its previous one.
         page.flatMap { pending[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
-            try ForecastProcess.response(order, for: cancellation, until: deadline, about: copy)
+            try ForecastProcess.run(order, for: cancellation, until: deadline, about: copy)
         } _: { [log, weak self] result in
             if let page, self?.pending[page] === cancellation { self?.pending[page] = nil }
             switch result {

@@ -30,7 +30,7 @@ final class EtcdNode: MetadataBackend {
     }
 
     private static let tickInterval = Nanoseconds.milliseconds(100)
-    private static let beatInterval = Nanoseconds.milliseconds(500)
+    private static let keepAliveInterval = Nanoseconds.milliseconds(500)
     /// The time between two inspections of the prefix, while its content is not usable.
     private static let inspectionInterval = Nanoseconds.milliseconds(500)
 
@@ -42,12 +42,12 @@ final class EtcdNode: MetadataBackend {
     private let store: EtcdMetadataStore
     private let session: EtcdSession
     private let sessionFile: String
-    private let memory: EtcdMemory
-    /// The content of etcd is consistent with `memory`.
+    private let rollbackDetector: EtcdRollbackDetector
+    /// The content of etcd is consistent with `rollbackDetector`.
     private var isRecognized = false
     private let mailbox: Mailbox<Void>
     private var leaseWritten: UInt64 = 0
-    private var beatAt = Instant.origin
+    private var keepAliveAt = Instant.origin
     private var leaderships: UInt64 = 0
     /// The create revision of the election key in which this controller leads.
     private var leadsIn: UInt64?
@@ -89,7 +89,7 @@ final class EtcdNode: MetadataBackend {
         try DurableFile.createDirectory(settings.directory)
         lock = try DirectoryLock(directory: settings.directory)
         sessionFile = settings.directory + "/session"
-        memory = try EtcdMemory(
+        rollbackDetector = try EtcdRollbackDetector(
             directory: settings.directory, prefix: settings.etcd.prefix, loop: loop, log: log)
         var receive: () -> Void = {}
         let mailbox = loop.makeMailbox(capacity: 1) { (_: [Void]) in receive() }
@@ -170,8 +170,9 @@ final class EtcdNode: MetadataBackend {
             guard !isClosed else { return }
             if isOpen { store.tick(now: loop.now) }
             turn()
-            if memory.isDue(loop.now), isRecognized, store.failure == nil {
-                memory.record(cluster: cluster, revision: store.state.revision, now: loop.now)
+            if rollbackDetector.isDue(loop.now), isRecognized, store.failure == nil {
+                rollbackDetector.record(
+                    cluster: cluster, revision: store.state.revision, now: loop.now)
             }
         }
         inspectPrefix()
@@ -188,8 +189,8 @@ final class EtcdNode: MetadataBackend {
         session.flush(now: loop.now)
         store.expect(sequence: session.sequence)
         if isOpen { store.flush() }
-        if hasInspected, loop.now >= beatAt, !session.isBeating {
-            beatAt = loop.now + Self.beatInterval
+        if hasInspected, loop.now >= keepAliveAt, !session.isKeepAliveInFlight {
+            keepAliveAt = loop.now + Self.keepAliveInterval
             session.beat(
                 now: loop.now, known: store.sequence,
                 campaigns: isValid && isRecognized && store.outage == nil && store.failure == nil)
@@ -211,7 +212,7 @@ final class EtcdNode: MetadataBackend {
         }
         if store.isLoaded { recognize() }
         // The active controller is gone, so there is no need to wait for the next heartbeat.
-        if store.election == nil { beatAt = min(beatAt, loop.now) }
+        if store.election == nil { keepAliveAt = min(keepAliveAt, loop.now) }
         if case .closed = store.fence, let leadsIn { lostIn = leadsIn }
         onChange()
     }
@@ -221,7 +222,9 @@ final class EtcdNode: MetadataBackend {
     /// Compares the content of etcd, once, with what an earlier process saw there.
     private func recognize() {
         guard !isRecognized, store.failure == nil else { return }
-        if let objection = memory.objection(cluster: cluster, revision: store.state.revision) {
+        if let objection = rollbackDetector.objection(
+            cluster: cluster, revision: store.state.revision)
+        {
             return store.abandon(objection)
         }
         isRecognized = true
@@ -372,7 +375,7 @@ final class EtcdNode: MetadataBackend {
         jobs.close()
         session.close()
         store.close()
-        memory.close(
+        rollbackDetector.close(
             isRecognized && store.failure == nil ? (cluster, store.state.revision) : nil)
     }
 

@@ -49,7 +49,7 @@ final class MigrationParticipant {
             return completion(.failure(DatabaseError(.refused, objection)))
         }
         do throws(DatabaseError) {
-            var etcd = try settings.etcdAt(endpoints, prefix).etcd
+            var etcd = try settings.etcdSettingsAt(endpoints, prefix).etcd
             etcd.patience = .seconds(4)
             let transfer = try EtcdTransfer(etcd)
             jobs.run("etcd-check") { () throws(DatabaseError) in

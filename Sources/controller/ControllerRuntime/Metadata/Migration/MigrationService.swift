@@ -14,7 +14,7 @@ import WireProtocol
 /// controller, and restarts any controller on the new backend once one has finished.
 final class MigrationService: MigrationRunnerDelegate {
     /// A controller without a leader for this long asks the others whether the metadata was migrated.
-    private static let leaderPatience = Nanoseconds.seconds(2)
+    private static let leaderTimeout = Nanoseconds.seconds(2)
 
     private let core: CoreDriver
     private let election: Election
@@ -132,7 +132,7 @@ final class MigrationService: MigrationRunnerDelegate {
                 ?? MigrationMarker.Request(
                     number: 0, caller: "", address: "", verb: call.context.verb),
             core: core, peers: peers, participant: participant, backup: backup,
-            etcd: try settings.etcdAt(endpoints, prefix).etcd, log: log, delegate: self)
+            etcd: try settings.etcdSettingsAt(endpoints, prefix).etcd, log: log, delegate: self)
         runner?.close()
         runner = started
         started.check { [unowned self] result in
@@ -255,7 +255,7 @@ final class MigrationService: MigrationRunnerDelegate {
         }
         let since = leaderlessSince ?? core.loop.now
         leaderlessSince = since
-        guard core.loop.now - since >= Self.leaderPatience else { return }
+        guard core.loop.now - since >= Self.leaderTimeout else { return }
         leaderlessSince = core.loop.now
         let members = metadataRaft.replica?.image.roster.members.map { ($0.name, $0.address) }
         let others = members ?? settings.metadataRaft.peers.map { ($0.name, $0.address) }

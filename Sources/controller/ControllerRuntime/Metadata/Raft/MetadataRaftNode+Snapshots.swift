@@ -12,7 +12,7 @@ import WireProtocol
 
 extension MetadataRaftNode {
     /// After a snapshot could not be written for lack of resources, none is accepted for this long.
-    private static let lackPause = Nanoseconds.seconds(10)
+    private static let shortagePause = Nanoseconds.seconds(10)
 
     func sendImage(to target: ReplicaID) {
         guard let identity, let image = replica?.image, !encoding.contains(target),
@@ -89,7 +89,7 @@ extension MetadataRaftNode {
                     "cannot write a metadata snapshot; will retry",
                     [LogField("reason", error.message)])
                 isInstalling = true
-                loop.schedule(after: Self.lackPause) { [unowned self] in isInstalling = false }
+                loop.schedule(after: Self.shortagePause) { [unowned self] in isInstalling = false }
             case .failure(let error): store?.fail(error)
             }
         }

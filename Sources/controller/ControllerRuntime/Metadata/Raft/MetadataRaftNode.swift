@@ -78,7 +78,7 @@ final class MetadataRaftNode {
     var bytesSinceSnapshot = 0
     private var isWritingSnapshot = false
     /// At the last check, the log was waiting for disk space or descriptors.
-    private var isHeldUp = false
+    private var isLogBlocked = false
 
     // Network.
     private var known: [ControllerIntroduction.Place] = []
@@ -97,7 +97,7 @@ final class MetadataRaftNode {
     /// What this controller waits for to become a member; empty until that is known.
     private(set) var waitReason = ""
     /// A stray controller that has not introduced itself for this long counts as gone.
-    private static let strayPatience = Nanoseconds.seconds(10)
+    private static let strayTimeout = Nanoseconds.seconds(10)
     /// Introductions are repeated, because a controller without metadata may have ignored the first.
     private static let introductionInterval = Nanoseconds.milliseconds(250)
     private var introducedAt = Instant.origin
@@ -390,8 +390,8 @@ final class MetadataRaftNode {
             replicated?.probe()
         }
         let obstacle = writeLatency?.obstacle
-        guard isHeldUp != (obstacle != nil) else { return }
-        isHeldUp = obstacle != nil
+        guard isLogBlocked != (obstacle != nil) else { return }
+        isLogBlocked = obstacle != nil
         if let obstacle {
             log.warning("metadata log writes are paused", [LogField("reason", obstacle.message)])
         } else {
@@ -553,7 +553,7 @@ final class MetadataRaftNode {
     }
 
     func strays(now: Instant) -> [Stray] {
-        strays.filter { now - $0.heardAt < Self.strayPatience }
+        strays.filter { now - $0.heardAt < Self.strayTimeout }
     }
 
     /// Becomes the replica that the leader assigns, if this directory is empty.

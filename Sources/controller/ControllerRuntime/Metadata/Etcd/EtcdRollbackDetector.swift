@@ -10,7 +10,7 @@ import SystemdSupport
 /// Detects that etcd has lost or rolled back the metadata. It writes the file `seen` off the loop, with one line: the
 /// cluster ID in hexadecimal, the last revision, and `etcd.prefix`. Revisions survive every migration, so a lower one
 /// under the same prefix is an older state.
-final class EtcdMemory {
+final class EtcdRollbackDetector {
     struct Record: Hashable, Sendable {
         var cluster: UInt64
         var revision: Revision
@@ -103,7 +103,7 @@ final class EtcdMemory {
     }
 }
 
-extension EtcdMemory.Record {
+extension EtcdRollbackDetector.Record {
     fileprivate init?(_ text: String) {
         let words = text.split(separator: " ", maxSplits: 2)
         guard words.count == 3, let cluster = UInt64(hex: String(words[0]), count: 16),
