@@ -187,21 +187,11 @@ public final class MetadataRaftFiles: Sendable {
     /// Like `write`, for an image that is already encoded, possibly by another controller.
     public func write(encoded bytes: Bytes, index: LogIndex) throws(DatabaseError) -> Int {
         let temporary = path("snapshot.new")
-        let descriptor = try createFile(temporary)
-        defer {
-            close(descriptor)
-            // The file is renamed by now, or else would take the last space of a full disk.
-            unlink(temporary)
-        }
-        try writeAll(descriptor, bytes, name: temporary)
-        guard fsyncRetryingInterrupts(descriptor) == 0 else {
-            throw systemError("fsync \(temporary)")
-        }
-        let name = Self.name(index)
-        guard rename(temporary, path(name)) == 0 else {
-            throw systemError("rename \(path(name))")
-        }
-        try syncDirectory()
+        // After a failure, the temporary file would take the last space of a full disk.
+        defer { unlink(temporary) }
+        try DurableFile.replace(
+            path(Self.name(index)), with: bytes, bytesMax: .max, temporary: temporary,
+            operations: Self.overwriting)
         for old in try snapshots() where old < index { unlink(path(Self.name(old))) }
         return bytes.count
     }
@@ -251,14 +241,16 @@ public final class MetadataRaftFiles: Sendable {
 
     private func path(_ name: String) -> String { "\(directory)/\(name)" }
 
-    private func syncDirectory() throws(DatabaseError) {
-        let descriptor = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw systemError("open \(directory)") }
-        defer { close(descriptor) }
-        guard fsyncRetryingInterrupts(descriptor) == 0 else {
-            throw systemError("fsync \(directory)")
+    /// Truncates an existing temporary file instead of removing it, so that tests can link it to /dev/full.
+    private static let overwriting: FileOperations = {
+        var operations = FileOperations.system
+        operations.remove = { _ in 0 }
+        operations.create = { path in
+            let file = Glibc.open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o640)
+            return file >= 0 ? file : -errno
         }
-    }
+        return operations
+    }()
 
     private static func name(_ index: LogIndex) -> String {
         "snapshot-" + hex(index.rawValue)

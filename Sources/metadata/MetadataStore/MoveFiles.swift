@@ -121,9 +121,7 @@ public struct MoveFiles: Sendable {
 
     private func rename(_ from: String, _ to: String) throws(DatabaseError) {
         guard Glibc.rename(from, to) == 0 else { throw systemError("rename \(from) to \(to)") }
-        let directory = open(data, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard directory >= 0 else { throw systemError("open \(data)") }
-        defer { close(directory) }
-        guard fsyncRetryingInterrupts(directory) == 0 else { throw systemError("fsync \(data)") }
+        let code = FileOperations.system.synchronizeDirectory(data)
+        guard code == 0 else { throw systemError("fsync \(data)", code: code) }
     }
 }

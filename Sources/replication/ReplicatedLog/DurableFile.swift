@@ -13,14 +13,14 @@ public enum DurableFile {
     /// changes nothing.
     public static func replace(
         _ path: String, with content: Bytes, bytesMax: Int = DurableFile.bytesMax,
-        operations: FileOperations = .system
+        temporary: String? = nil, operations: FileOperations = .system
     ) throws(DatabaseError) {
         guard content.count <= bytesMax else {
             throw DatabaseError(
                 .tooLarge,
                 "\(path) would have \(content.count) bytes; the limit is \(bytesMax)")
         }
-        let temporary = path + ".tmp"
+        let temporary = temporary ?? path + ".tmp"
         _ = operations.remove(temporary)
         let file = operations.create(temporary)
         guard file >= 0 else { throw storageError("create", temporary, errno: -file) }
