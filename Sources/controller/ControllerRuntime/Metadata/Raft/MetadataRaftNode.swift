@@ -178,16 +178,6 @@ final class MetadataRaftNode {
 
     // MARK: Founding and opening
 
-    /// The cluster ID in the state of a single-process store, or a new ID if it has none.
-    private static func cluster(in state: RevisionedState) throws(DatabaseError) -> UInt64 {
-        guard let record = state.get(Bytes("controller/cluster".utf8)) else {
-            return Host.randomSeed()
-        }
-        return try ByteReader.decode(record.value) { (reader) throws(DatabaseError) in
-            try reader.readUInt64()
-        }
-    }
-
     /// Whether this controller bootstraps the group, as the first by name does. The others wait to be admitted.
     private var isFounder: Bool {
         settings.peers.map(\.name).min() == settings.name
