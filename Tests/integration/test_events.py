@@ -21,7 +21,6 @@ def test_why_and_story_report_types_and_fields(cluster):
     for entry, events in zip(entries, expected, strict=True):
         assert [one["event"] for one in cluster.json("why", "op", entry["operation"])["decisions"]] == events
 
-    # A new cluster admits its first node below format version 6, so this event is decoded from text.
     admitted = cluster.json("why", "node", "node-1", "--limit", 1000)["decisions"][0]["event"]
     assert admitted["type"] == "nodeAdmitted"
     assert admitted["fields"].items() >= {"node": "node-1", "isNew": True}.items()

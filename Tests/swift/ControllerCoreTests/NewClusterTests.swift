@@ -10,7 +10,7 @@ import Testing
 @Suite struct NewClusterTests {
     @Test func theFirstTransactionStoresTheHighestFormatVersion() throws {
         let bench = try ControllerBench(newCluster: NewCluster())
-        #expect(bench.store.revision == Revision(1))
+        #expect(bench.store.records[StoreKey.formatVersion]?.modRevision == Revision(1))
         #expect(bench.store.durable.formatUpgrade == FormatUpgrade(formatVersion: .highest))
         #expect(bench.controller.formatVersion == .highest)
     }

@@ -622,7 +622,7 @@ private let node2 = Identity(.node, "node-2")
 
     @Test func aNewClusterStoresItsSecurityWithItsFirstTransaction() throws {
         let bench = try ControllerBench(newCluster: NewCluster(security: Self.founded))
-        #expect(bench.store.revision == Revision(1))
+        #expect(bench.store.records[Security.storeKey]?.modRevision == Revision(1))
         #expect(bench.store.durable.security.state.mode == .require)
         #expect(bench.controller.security.state.number == 3)
         bench.step(.foundSecurity(SecurityState(number: 9)))
