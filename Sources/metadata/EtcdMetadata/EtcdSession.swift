@@ -9,15 +9,15 @@ import Threads
 
 /// A controller's lease and candidacy in etcd. One thread owns it, and a worker calls etcd.
 public final class EtcdSession {
-    private struct Beat: Sendable {
+    private struct KeepAliveResult: Sendable {
         var lease: UInt64 = 0
         /// The lease's remaining time according to etcd, counted from before the request.
         var seconds: UInt64 = 0
         var isNamed = false
-        /// Another process has the name.
+        /// Whether another process has registered this controller's name.
         var isNameTaken = false
         var election: EtcdElectionRecord?
-        /// The newest mutation that was there.
+        /// The sequence number of the head in etcd.
         var sequence: UInt64 = 0
         /// Why the keep-alive did not complete.
         var failure: String?
@@ -28,7 +28,7 @@ public final class EtcdSession {
     private let entry: EtcdControllerEntry
     private let seconds: UInt64
     private let worker: WorkerThread
-    private let inbox: EtcdInbox<Beat>
+    private let inbox: EtcdInbox<KeepAliveResult>
     private var beganAt = Instant.origin
     private var isNamed = false
     private var isClosed = false
@@ -36,7 +36,7 @@ public final class EtcdSession {
     private var earlier: UInt64
 
     /// Whether a keep-alive is in flight.
-    public private(set) var isBeating = false
+    public private(set) var isKeepAliveInFlight = false
     /// The session's etcd lease, or 0 while there is none.
     public private(set) var lease: UInt64 = 0
     /// No other controller can be elected in place of this session before this time.
@@ -45,9 +45,9 @@ public final class EtcdSession {
     public private(set) var holding: UInt64?
     public private(set) var outage: String?
     public private(set) var isNameTaken = false
-    /// The newest mutation of the store that was seen.
+    /// The sequence number of the newest mutation that the session has seen.
     public private(set) var sequence: UInt64 = 0
-    /// Whether the last keep-alive found less in etcd than was known when it began.
+    /// Whether the last keep-alive found an older head in etcd than was known when it began.
     public private(set) var isBehind = false
     private var known: UInt64 = 0
     /// The consecutive responses that arrived after half of the session had elapsed.
@@ -56,7 +56,7 @@ public final class EtcdSession {
     /// this slow, waiting gains nothing.
     public var isNearlyOver: Bool { lateBeats == 1 }
 
-    /// `wake` is called on any thread when there is something for `flush` to take.
+    /// `wake` is called, on any thread, when `flush` has a result to process.
     public init(
         settings: EtcdSettings, entry: EtcdControllerEntry, seconds: UInt64, earlierLease: UInt64,
         wake: @escaping @Sendable () -> Void
@@ -76,13 +76,13 @@ public final class EtcdSession {
     /// Renews the session and checks the election; with `campaigns`, it claims a vacant one. Call
     /// it a few times per session length. `known` is the newest known mutation.
     public func beat(now: Instant, known: UInt64, campaigns: Bool) {
-        guard !isBeating, !isClosed else { return }
-        isBeating = true
+        guard !isKeepAliveInFlight, !isClosed else { return }
+        isKeepAliveInFlight = true
         self.known = known
         beganAt = now
         let (earlier, lease, isNamed) = (earlier, lease, isNamed)
         worker.submit { [gateway, layout, entry, seconds, inbox] in
-            var beat = Beat(lease: lease, isNamed: isNamed)
+            var beat = KeepAliveResult(lease: lease, isNamed: isNamed)
             do throws(EtcdFailure) {
                 if earlier != 0 { try gateway.revoke(earlier) }
                 try Self.carryOut(
@@ -97,7 +97,7 @@ public final class EtcdSession {
     /// Applies the result of the last keep-alive.
     public func flush(now: Instant) {
         for beat in inbox.take() {
-            isBeating = false
+            isKeepAliveInFlight = false
             if beat.failure == nil { earlier = 0 }
             outage = beat.failure
             lease = beat.lease
@@ -115,7 +115,7 @@ public final class EtcdSession {
         }
     }
 
-    /// Ends the lease, so that others need not wait for its time to pass.
+    /// Revokes the lease, so that other controllers need not wait for it to expire.
     public func release() {
         guard !isClosed, lease != 0 else { return }
         let ended = lease
@@ -128,7 +128,7 @@ public final class EtcdSession {
         worker.submit { [gateway] in gateway.close() }
     }
 
-    /// Ends the thread, at once when the session was not released.
+    /// Ends the worker thread. It aborts a running request unless the session was released.
     public func close() {
         if !isClosed { gateway.close() }
         isClosed = true
@@ -138,7 +138,7 @@ public final class EtcdSession {
     // MARK: The thread
 
     private static func carryOut(
-        _ beat: inout Beat, _ gateway: EtcdGateway, _ layout: EtcdLayout,
+        _ beat: inout KeepAliveResult, _ gateway: EtcdGateway, _ layout: EtcdLayout,
         _ entry: EtcdControllerEntry,
         _ seconds: UInt64, campaigns: Bool
     ) throws(EtcdFailure) {

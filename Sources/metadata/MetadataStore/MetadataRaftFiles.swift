@@ -18,7 +18,7 @@ public struct MetadataRaftIdentity: Hashable, Sendable {
     public var replica: ReplicaID
     /// The controller's name when the directory was created.
     public var name: String
-    /// Nil at format version 1.
+    /// The directory's format version marker, which is nil at version 1.
     public var mark: FormatVersionMarker?
 
     public init(cluster: UInt64, replica: ReplicaID, name: String, mark: FormatVersionMarker? = nil)
@@ -94,7 +94,7 @@ public final class MetadataRaftFiles: Sendable {
         try ReplicatedLog.refuseNewer(in: "\(directory)/log")
     }
 
-    /// Durable when it returns.
+    /// Replaces the identity file durably.
     public func write(_ identity: MetadataRaftIdentity) throws(DatabaseError) {
         var writer = ByteWriter()
         writer.write(identity.mark == nil ? Self.magic : Self.markedMagic)
@@ -132,9 +132,8 @@ public final class MetadataRaftFiles: Sendable {
 
     // MARK: Opening
 
-    /// Reads the replica back. Leases run again from `now`.
-    ///
-    /// Throws `.storageFailed` that names the file when something is damaged or missing.
+    /// Recovers the replica, and restarts its leases at `now`. Throws `.storageFailed`, naming the file, if one is
+    /// damaged or missing.
     public func open(
         _ identity: MetadataRaftIdentity, now: Instant,
         didSync: @escaping @Sendable (Nanoseconds) -> Void = { _ in }
@@ -179,8 +178,8 @@ public final class MetadataRaftFiles: Sendable {
 
     // MARK: Snapshots
 
-    /// Makes `image` a durable snapshot and removes older ones; returns its length in bytes. On any
-    /// thread, one at a time.
+    /// Stores `image` as a durable snapshot, removes older ones, and returns its length in bytes. Calls may come from
+    /// any thread, but not concurrently.
     public func write(_ image: MetadataImage) throws(DatabaseError) -> Int {
         try write(encoded: Self.encode(image), index: image.position.index)
     }
@@ -188,26 +187,16 @@ public final class MetadataRaftFiles: Sendable {
     /// Like `write`, for an image that is already encoded, possibly by another controller.
     public func write(encoded bytes: Bytes, index: LogIndex) throws(DatabaseError) -> Int {
         let temporary = path("snapshot.new")
-        let descriptor = try createFile(temporary)
-        defer {
-            close(descriptor)
-            // The file is renamed by now, or else would take the last space of a full disk.
-            unlink(temporary)
-        }
-        try writeAll(descriptor, bytes, name: temporary)
-        guard fsyncRetryingInterrupts(descriptor) == 0 else {
-            throw systemError("fsync \(temporary)")
-        }
-        let name = Self.name(index)
-        guard rename(temporary, path(name)) == 0 else {
-            throw systemError("rename \(path(name))")
-        }
-        try syncDirectory()
+        // After a failure, the temporary file would take the last space of a full disk.
+        defer { unlink(temporary) }
+        try DurableFile.replace(
+            path(Self.name(index)), with: bytes, bytesMax: .max, temporary: temporary,
+            operations: Self.overwriting)
         for old in try snapshots() where old < index { unlink(path(Self.name(old))) }
         return bytes.count
     }
 
-    /// The bytes of a snapshot, in a file as on the network: magic 8, image, CRC32C of all before 4.
+    /// Encodes a snapshot for a file or the network: an 8-byte magic, the image, and a 4-byte CRC32C of both.
     public static func encode(_ image: MetadataImage) -> Bytes {
         var writer = ByteWriter(
             reserving: image.state.records.byteCount + image.state.records.count * 16 + 4_096)
@@ -252,14 +241,16 @@ public final class MetadataRaftFiles: Sendable {
 
     private func path(_ name: String) -> String { "\(directory)/\(name)" }
 
-    private func syncDirectory() throws(DatabaseError) {
-        let descriptor = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw systemError("open \(directory)") }
-        defer { close(descriptor) }
-        guard fsyncRetryingInterrupts(descriptor) == 0 else {
-            throw systemError("fsync \(directory)")
+    /// Truncates an existing temporary file instead of removing it, so that tests can link it to /dev/full.
+    private static let overwriting: FileOperations = {
+        var operations = FileOperations.system
+        operations.remove = { _ in 0 }
+        operations.create = { path in
+            let file = Glibc.open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o640)
+            return file >= 0 ? file : -errno
         }
-    }
+        return operations
+    }()
 
     private static func name(_ index: LogIndex) -> String {
         "snapshot-" + hex(index.rawValue)

@@ -7,8 +7,8 @@ import RPC
 import SecurityCore
 import WireProtocol
 
-/// Tries each controller until one responds for the cluster. Uses separate connections, which
-/// present no certificate and accept only controller certificates.
+/// Requests a certificate from each controller in turn until the active one responds. It uses separate connections,
+/// which present no certificate and accept only controller certificates.
 final class CertificateEnroller {
     enum Outcome {
         case admitted(Admission)
@@ -23,12 +23,12 @@ final class CertificateEnroller {
         /// The context by which controllers are authenticated.
         var context: TLSContext
         var controllers: [SocketAddress]
-        /// See `KeyringSettings`.
+        /// Whether to add this machine's address on the connection to the requested hosts.
         var namesOwnAddress: Bool
     }
 
     /// The time allowed for trying all controllers.
-    private static let patience = Nanoseconds.seconds(15)
+    private static let timeout = Nanoseconds.seconds(15)
     /// Validity starts an hour before issue, so a slower clock would reject a new certificate.
     /// Limiting the offset to half of that, in seconds, leaves a safe margin.
     private static let clockOffsetMax: Int64 = 1_800
@@ -52,8 +52,8 @@ final class CertificateEnroller {
         transport.security = self
     }
 
-    /// `completion` is called on the loop, not from within this call. Precondition: the application before it is over, and
-    /// this one names controllers.
+    /// Starts a request, and later calls `completion` on the loop. The previous request must have ended, and this one
+    /// must name controllers.
     func apply(_ application: Application, _ completion: @escaping (Outcome) -> Void) {
         precondition(self.application == nil)
         self.application = application
@@ -63,7 +63,7 @@ final class CertificateEnroller {
         client = RPCClient(
             transport: transport, addresses: application.controllers,
             hello: { Hello(role: .joiner, cluster: 0, name: name) }, delegate: self)
-        timer = loop.schedule(after: Self.patience) { [weak self] in
+        timer = loop.schedule(after: Self.timeout) { [weak self] in
             guard let self else { return }
             end(.unanswered(lastError ?? DatabaseError(.unavailable, "no controller answers")))
         }

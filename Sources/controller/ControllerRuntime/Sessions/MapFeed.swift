@@ -12,12 +12,12 @@ import WireProtocol
 final class MapFeed {
     private struct EncodedMap: Sendable {
         var revision: Revision
-        /// All connections share these bytes.
+        /// The encoded map, which all connections share.
         var frames: [Bytes]
     }
 
     /// An encoded map that is unused for this long is dropped.
-    private static let keptFor = Nanoseconds.seconds(30)
+    private static let cacheLifetime = Nanoseconds.seconds(30)
     /// A follower with more unsent bytes is disconnected. It asks for the map again when it returns.
     private static let followerBytesMax = 64 << 20
 
@@ -43,7 +43,7 @@ final class MapFeed {
     func forget() { encoded = [:] }
 
     func forgetUnused(now: Instant) {
-        if !encoded.isEmpty, now - usedAt > Self.keptFor { forget() }
+        if !encoded.isEmpty, now - usedAt > Self.cacheLifetime { forget() }
     }
 
     func watch(_ session: ControllerSession, from revision: Revision, _ scope: MapScope) {
@@ -79,7 +79,7 @@ final class MapFeed {
         }
     }
 
-    /// Does nothing while a map of this scope is being encoded.
+    /// Starts encoding the map off the loop, unless a map of this scope is already being encoded.
     private func encode(_ scope: MapScope, of controller: Controller) {
         guard encoding.insert(scope).inserted else { return }
         jobs.run("map") { () throws(DatabaseError) -> EncodedMap in

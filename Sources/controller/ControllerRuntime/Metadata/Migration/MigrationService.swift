@@ -14,7 +14,7 @@ import WireProtocol
 /// controller, and restarts any controller on the new backend once one has finished.
 final class MigrationService: MigrationRunnerDelegate {
     /// A controller without a leader for this long asks the others whether the metadata was migrated.
-    private static let leaderPatience = Nanoseconds.seconds(2)
+    private static let leaderTimeout = Nanoseconds.seconds(2)
 
     private let core: CoreDriver
     private let election: Election
@@ -28,7 +28,7 @@ final class MigrationService: MigrationRunnerDelegate {
     private let participant: MigrationParticipant
     /// The migration that this controller runs, or the last one that failed.
     private var runner: MigrationRunner?
-    /// A failure that enters the audit log when this controller is active again.
+    /// A failed migration, which is added to the audit log when this controller is active again.
     private var unaudited: (error: DatabaseError, request: MigrationMarker.Request)?
     /// The finished migration that this controller follows, and since when.
     private var following: (move: MetadataMove, since: Instant)?
@@ -105,7 +105,7 @@ final class MigrationService: MigrationRunnerDelegate {
             staleness: settings.staleness, marked: peers.metadataRaft?.marked)
     }
 
-    /// Responds when the checks are over. A dry run ends there.
+    /// Starts a migration, and responds once its checks are complete. A dry run ends there.
     func migrate(_ call: APICall<API.MigrateMetadata>) throws(DatabaseError) {
         let arguments = call.request
         let to = try backendKind(arguments.to)
@@ -132,7 +132,7 @@ final class MigrationService: MigrationRunnerDelegate {
                 ?? MigrationMarker.Request(
                     number: 0, caller: "", address: "", verb: call.context.verb),
             core: core, peers: peers, participant: participant, backup: backup,
-            etcd: try settings.etcdAt(endpoints, prefix).etcd, log: log, delegate: self)
+            etcd: try settings.etcdSettingsAt(endpoints, prefix).etcd, log: log, delegate: self)
         runner?.close()
         runner = started
         started.check { [unowned self] result in
@@ -255,7 +255,7 @@ final class MigrationService: MigrationRunnerDelegate {
         }
         let since = leaderlessSince ?? core.loop.now
         leaderlessSince = since
-        guard core.loop.now - since >= Self.leaderPatience else { return }
+        guard core.loop.now - since >= Self.leaderTimeout else { return }
         leaderlessSince = core.loop.now
         let members = metadataRaft.replica?.image.roster.members.map { ($0.name, $0.address) }
         let others = members ?? settings.metadataRaft.peers.map { ($0.name, $0.address) }

@@ -7,16 +7,17 @@ import MetadataCore
 import ReplicatedLog
 import SystemdSupport
 
-/// The file `seen`, which has one line: the cluster ID in hexadecimal, the store's last revision, and `etcd.prefix`. It
-/// is written off the loop. Revisions survive every migration, so a lower one under the same prefix is an older state.
-final class EtcdMemory {
+/// Detects that etcd has lost or rolled back the metadata. It writes the file `seen` off the loop, with one line: the
+/// cluster ID in hexadecimal, the last revision, and `etcd.prefix`. Revisions survive every migration, so a lower one
+/// under the same prefix is an older state.
+final class EtcdRollbackDetector {
     struct Record: Hashable, Sendable {
         var cluster: UInt64
         var revision: Revision
         var prefix: String
     }
 
-    /// The record may be this old, so a restart does not notice the loss of more recent changes.
+    /// The time between two writes of the file. A restart does not notice the loss of more recent changes.
     private static let interval = Nanoseconds.seconds(10)
 
     private let path: String
@@ -102,7 +103,7 @@ final class EtcdMemory {
     }
 }
 
-extension EtcdMemory.Record {
+extension EtcdRollbackDetector.Record {
     fileprivate init?(_ text: String) {
         let words = text.split(separator: " ", maxSplits: 2)
         guard words.count == 3, let cluster = UInt64(hex: String(words[0]), count: 16),
