@@ -95,7 +95,7 @@ import Testing
         func step(_ line: String) -> RunbookStep? {
             RunbookStep(line.split(separator: " ").map { String($0) })
         }
-        #expect(step("node drain a --wait") == .drain(node: "a"))
+        #expect(step("replace a --wait") == .replace(node: "a"))
         #expect(step("ops apply 7") == .apply(OperationID(7)))
         #expect(step("node remove a --yes") == .forget(node: "a"))
         #expect(step("node maintenance a --for 30m") == .maintain(node: "a", seconds: 1_800))

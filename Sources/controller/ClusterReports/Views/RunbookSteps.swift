@@ -10,7 +10,6 @@ import ShardCore
 public enum RunbookStep: Equatable {
     case replace(node: String)
     case replaceReplica(GroupID, node: String)
-    case drain(node: String)
     case forget(node: String)
     case maintain(node: String, seconds: Double)
     case endMaintenance(node: String)
@@ -41,8 +40,6 @@ public enum RunbookStep: Equatable {
             self = .replace(node: given[0])
         } else if let given = read("replace --group * --replica *"), let id = UInt32(given[0]) {
             self = .replaceReplica(GroupID(id), node: given[1])
-        } else if let given = read("node drain *") {
-            self = .drain(node: given[0])
         } else if let given = read("node remove *") {
             self = .forget(node: given[0])
         } else if let given = read("node maintenance * --for *"),
@@ -69,7 +66,6 @@ public enum RunbookStep: Equatable {
         switch self {
         case .replace(let node): API.Replace(node: node)
         case .replaceReplica(let id, let node): API.Replace(node: node, group: id.rawValue)
-        case .drain(let node): API.Drain(node: node)
         case .forget(let node): API.RemoveNode(node: node)
         case .maintain(let node, let seconds): API.BeginMaintenance(node: node, seconds: seconds)
         case .endMaintenance(let node): API.EndMaintenance(node: node)
@@ -120,11 +116,6 @@ extension ClusterViews {
             return emptying(node)
                 ?? (isWell ? .needless("\(name) is up and healthy") : ofLost(node))
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
-        case .drain(let name):
-            guard let node = node(named: name),
-                node.replicas > 0 || controller.hasHintReplica(node.record.id)
-            else { return .done }
-            return emptying(node) ?? .due
         case .forget(let name):
             guard let node = node(named: name) else { return .done }
             return node.connection == nil ? .due : .needless("\(name) still runs")
