@@ -1,9 +1,8 @@
-// Moves all replicas off nodes that are to leave a cluster.
-
 import AdminAPI
 
-/// The steps of `kvctl node decommission`, and of `kvctl cluster apply` for a removed host. Each step is derived from
-/// the cluster's state, so a second run continues where the first one stopped.
+/// Decommissions nodes from the client, for clusters below format version 7, whose active controller may be too old
+/// to run the operation. Each step is derived from the cluster's state, so a second run continues where the first
+/// one stopped.
 public struct LegacyDecommission<Client: DecommissionClient> {
     public typealias Failure = Client.Failure
 

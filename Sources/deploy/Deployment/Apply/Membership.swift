@@ -83,17 +83,37 @@ struct Membership {
     func decommission(_ names: [String]) throws(DeployError) {
         let nodes = try calls.facts().nodes.filter { names.contains($0.name) }
         guard !nodes.isEmpty else { return }
-        try check(nodes.map(\.name))
+        if try plan(decommissionOf: nodes.map(\.name))["durable"] == .bool(true) {
+            return try runOperation(decommissioning: nodes.map(\.name))
+        }
         // The groups of a dead node lack redundancy already.
         let ordered = nodes.filter { !$0.isLive } + nodes.filter(\.isLive)
         var decommission = LegacyDecommission(self)
         try decommission.run(ordered.map(\.name))
     }
 
+    private func runOperation(decommissioning names: [String]) throws(DeployError) {
+        // An interrupted run may have left an operation on only some of the nodes, which would refuse this one.
+        for earlier in try runningOperations()
+        where earlier.nodes?.contains(where: names.contains) == true {
+            let end = try awaitEnd(ofOperation: "\(earlier.id)")
+            guard end.step == "done" else { throw end.error }
+        }
+        let started = try call("node decommission", names, flags: ["--yes", "--no-wait"])
+        let end = try awaitEnd(ofOperation: started["id"].text)
+        guard end.step == "done" else { throw end.error }
+    }
+
     func recommission(_ name: String) throws(DeployError) {
-        for operation in try runningOperations()
-        where operation.kind == "drain" && operation.from == name {
-            try call("ops cancel", ["\(operation.id)"]) { $0.status == Self.refused }
+        let operations = try runningOperations()
+        if let decommission = operations.first(where: { $0.nodes?.contains(name) == true }) {
+            try cancel(decommission)
+            _ = try awaitEnd(ofOperation: "\(decommission.id)")
+            // The rollback may return the node to the spare pool, but a later step of the plan decides that.
+            try setSpare(name, to: false)
+        }
+        for drain in operations where drain.kind == "drain" && drain.from == name {
+            try cancel(drain)
         }
         guard let node = try calls.facts().node(name) else { return }
         if node.weight == 0 { try call("node weight", [name, "\(Self.defaultWeight)"]) }
@@ -110,6 +130,31 @@ struct Membership {
             try decommission.drain(name)
         }
         try setSpare(name, to: isSpare)
+    }
+
+    /// Returns the output of a dry run, or null if kvctl is too old to have the command.
+    private func plan(decommissionOf names: [String]) throws(DeployError) -> JSONValue {
+        try call("node decommission", names, flags: ["--dry-run"]) { $0.status == Self.usage }
+    }
+
+    private func cancel(_ operation: OperationView) throws(DeployError) {
+        try call("ops cancel", ["\(operation.id)"]) { $0.status == Self.refused }
+    }
+
+    /// Returns the operation's last step, and an error that describes its outcome.
+    private func awaitEnd(ofOperation id: String) throws(DeployError) -> (
+        step: String, error: DeployError
+    ) {
+        var (step, outcome) = ("", "")
+        try progress.wait(atMost: Self.drainTime) { () throws(DeployError) in
+            let operation = try calls.view("ops show \(id)", as: OperationView.self)
+            (step, outcome) = (operation.step, operation.outcome)
+            return operation.finished
+                ? nil : "operation \(id) at \(operation.percent) %: \(operation.note)"
+        }
+        // A decommission fails only if it is refused before its first drain.
+        let kind: DeployError.Kind = step == "failed" ? .refused : .failed
+        return (step, DeployError(kind, "operation \(id) \(step): \(outcome)"))
     }
 
     private func runningOperations() throws(DeployError) -> [OperationView] {
@@ -138,9 +183,7 @@ extension Membership: DecommissionClient {
         }
     }
 
-    func check(_ names: [String]) throws(DeployError) {
-        try call("node decommission", names, flags: ["--dry-run"]) { $0.status == Self.usage }
-    }
+    func check(_ names: [String]) throws(DeployError) { _ = try plan(decommissionOf: names) }
 
     func inspect(_ name: String) throws(DeployError) -> (operations: [OperationView], replicas: Int)
     {

@@ -1,7 +1,6 @@
 // `node decommission`: empties nodes that are to leave the cluster.
 
 import AdminAPI
-import Glibc
 import KVBase
 import OperatorClient
 import Quantities
@@ -14,7 +13,8 @@ enum DecommissionCommand {
         details: """
             Checks that the remaining nodes can hold all replicas, sets the weight of the given nodes
             to 0 so that none of them receives a replica, and drains them one at a time, dead nodes
-            first. If it is interrupted, run it again. Then stop each node and run: kvctl node remove NODE
+            first. Then stop each node and run: kvctl node remove NODE
+            If it is interrupted, run it again; from format version 7 the controller continues meanwhile.
             To use a node again instead: kvctl node weight NODE 10, and kvctl node drain NODE --end
             Writes to sloppy tables that only a dead node has are lost.
             Asks for confirmation. Without a terminal, --yes is required.
@@ -23,6 +23,7 @@ enum DecommissionCommand {
         flags: [
             .toggle("dry-run", "only run the check and show the expected moves"),
             .toggle("yes", "skip the confirmation prompt"),
+            .toggle("no-wait", "return once the operation has started (format version 7)"),
         ],
         examples: [
             "node decommission node-2 node-3 --dry-run --dir /tmp/rk",
@@ -42,19 +43,28 @@ enum DecommissionCommand {
             }
             return .ok
         }
+        guard plan.durable == true || !invocation.has("no-wait") else {
+            throw Failure(.refused, "--no-wait needs format version 7: see kvctl upgrade status")
+        }
         for line in lines(plan.body, Palette(invocation)) { Terminal.say(line) }
         let names = plan.nodes
         try invocation.confirmation.require(
             "all replicas will be moved off \(names.joined(separator: ", "))", word: "decommission")
-        var decommission = LegacyDecommission(DirectClient(cluster: cluster))
-        do throws(Failure) {
-            try decommission.run(names)
-        } catch {
-            let state =
-                decommission.isRolledBack
-                ? "no drain was started"
-                : "decommissioning is incomplete; run the same command to continue"
-            throw Failure(error.code, error.message + "\n" + state)
+        if plan.durable == true {
+            let started = try cluster.callOutlastingElection(API.Decommission(nodes: names)).started
+            guard let started, !invocation.has("no-wait") else {
+                return OperationLauncher(invocation).report(started, succeeds: true)
+            }
+            let end = try OperationWatch(cluster, started.id).run()
+            // The operation fails only if it is refused before its first drain.
+            if end.step == "failed" {
+                throw Failure(.refused, end.outcome + "\nno drain was started")
+            }
+            guard end.step == "done" else {
+                throw Failure(.failure, "operation \(started.id) \(end.step): \(end.outcome)")
+            }
+        } else {
+            try DirectDecommissionClient(cluster: cluster).decommission(names)
         }
         try report(names, cluster, invocation.output)
         return .ok
@@ -95,75 +105,4 @@ enum DecommissionCommand {
                 "\(node.name) holds no replicas; \(step): " + Shell.kvctl("node remove", node.name))
         }
     }
-}
-
-extension Failure: DecommissionFailure {
-    init(failed message: String) { self.init(.failure, message) }
-
-    var isRefusal: Bool { code == .refused }
-}
-
-/// Calls the controllers directly, and shows a progress bar for each operation.
-private struct DirectClient: DecommissionClient {
-    typealias Failure = OperatorCommands.Failure
-
-    private static let retryMicroseconds: UInt32 = 300_000
-
-    let cluster: Cluster
-
-    func nodes() throws(Failure) -> [LeavingNode] {
-        try cluster.call(API.ListNodes()).nodes.map {
-            LeavingNode(name: $0.name, weight: Int($0.weight), state: $0.state)
-        }
-    }
-
-    func setWeight(of name: String, to weight: Int) throws(Failure) {
-        try cluster.call(API.SetNodeWeight(node: name, weight: weight))
-    }
-
-    func setSpare(_ name: String, to isSpare: Bool) throws(Failure) {
-        if isSpare {
-            try cluster.call(API.MakeSpare(node: name))
-        } else {
-            try cluster.call(API.EndSpare(node: name))
-        }
-    }
-
-    func check(_ names: [String]) throws(Failure) {
-        _ = try cluster.callOutlastingElection(API.CheckDecommission(nodes: names))
-    }
-
-    func inspect(_ name: String) throws(Failure) -> (operations: [OperationView], replicas: Int) {
-        let details = try NodeDetails(name, in: cluster)
-        return (details.operations.map(\.body), details.groups.count)
-    }
-
-    func startDrain(_ name: String) throws(Failure) -> Result<OperationView?, Failure> {
-        do throws(Failure) {
-            return .success(try cluster.callOutlastingElection(API.Drain(node: name)).operation)
-        } catch {
-            guard error.isRefusal else { throw error }
-            return .failure(error)
-        }
-    }
-
-    func follow(drainOf name: String, _ step: () throws(Failure) -> DrainWait?) throws(Failure) {
-        while let wait = try step() {
-            switch wait.cause {
-            case .drain(let drain):
-                let end = try OperationWatch(cluster, drain.id).run()
-                guard end.step == "done" else {
-                    throw Failure(.failure, "operation \(drain.id) \(end.step): \(end.outcome)")
-                }
-                return
-            case .operation(let other):
-                Terminal.say("waiting for operation \(other.id), which involves \(name)")
-                _ = try OperationWatch(cluster, other.id).run()
-            case .retry: usleep(Self.retryMicroseconds)
-            }
-        }
-    }
-
-    func log(_ message: String) { Terminal.say(message) }
-    func warn(_ message: String) { Terminal.say(message) }
 }

@@ -38,7 +38,9 @@ struct OperationWatch {
                 }
                 let operation = reply.body
                 absentSince = nil
-                let words = OperationReport.words(operation)
+                // The note of a decommission begins with the node that is being drained.
+                let stage = operation.nodes == nil ? "" : operation.note.prefix { $0 != ":" }
+                let words = OperationReport.words(operation) + stage
                 if operation.finished {
                     ProgressLine.clear()
                     return reply
