@@ -6,7 +6,7 @@
 @dynamicMemberLookup
 public struct APIReply<Body: Decodable> {
     public let body: Body
-    /// For JSON output: it includes fields that only a newer controller knows.
+    /// The response as received, for JSON output. It includes fields that only a newer controller knows.
     public let json: JSONValue
 
     public init(_ json: JSONValue) throws(ClientError) {
@@ -32,7 +32,7 @@ public struct APIReply<Body: Decodable> {
 }
 
 extension APIReply where Body == StartedView {
-    /// The operation, with its own document.
+    /// The operation that the request started, both decoded and as JSON.
     public var started: APIReply<OperationView>? {
         body.operation.map { APIReply<OperationView>(body: $0, json: json["operation"]) }
     }

@@ -5,14 +5,14 @@ import Glibc
 import HTTPClient
 import KVBase
 
-/// One answer of an admin server.
+/// One HTTP response of a daemon's admin server.
 public struct AdminPage: Sendable {
     public var status: Int
     public var body: String
 
-    /// Bound of an answer that is read whole.
+    /// The largest response that is read into memory.
     private static let bytesMax = 16 << 20
-    /// Set in the environment, it keeps credentials off plain HTTP. Unknown values count as true.
+    /// If this environment variable is true, credentials are never sent over plain HTTP. Unknown values count as true.
     private static let tlsVariable = "RANGEKEEPER_REQUIRE_ADMIN_TLS"
     private static let requiresTLS =
         getenv(tlsVariable).map { !["", "0", "false"].contains(String(cString: $0)) } ?? false

@@ -5,7 +5,7 @@ import KVBase
 import SecurityCore
 import WireProtocol
 
-/// Whom to believe that it is a controller of the cluster.
+/// How a client without a certificate verifies that it has reached a controller of the right cluster.
 public enum ControllerTrust: Sendable {
     /// Trusts a controller whose certificate one of these CAs has signed.
     case authorities([Certificate])
@@ -24,8 +24,8 @@ public enum ControllerTrust: Sendable {
 }
 
 extension ControllerConnection {
-    /// What the daemon at `address` shows for itself, its own certificate first and its authority's last. Nothing is
-    /// proven by it: for a person to compare the authority's fingerprint.
+    /// Returns the certificate chain that the daemon at `address` presents, from its own certificate to the CA's. The
+    /// chain is not verified; it lets a person compare the CA's fingerprint.
     public static func chain(
         shownBy address: String, deadline: Deadline
     ) throws(ClientError) -> [Certificate] {
@@ -35,9 +35,10 @@ extension ControllerConnection {
         return try BlockingSocket(address: address, security: context, deadline: deadline).peerChain
     }
 
-    /// Asks the controller at `address`, which has proven to be one before it hears anything.
+    /// Requests a certificate from the controller at `address`, which is verified before anything is sent.
     ///
-    /// Throws `.answered` when it refuses: `.notLeader` when another one acts, which the message names.
+    /// Throws `.answered` if the controller refuses. A standby refuses with `.notLeader` and names the active
+    /// controller.
     public static func admit(
         _ request: AdmissionRequest, at address: String, trusting trust: ControllerTrust,
         deadline: Deadline

@@ -4,17 +4,18 @@ import Cryptography
 import Glibc
 import KVBase
 
-/// A connected socket that closes when it goes away. Every call is bounded by its deadline.
+/// A connected TCP socket, with optional TLS, that closes when it is deallocated. Every call is bounded by its
+/// deadline.
 final class BlockingSocket {
     let address: String
     private let descriptor: Int32
-    /// Nil for plain text.
+    /// This is nil if the connection does not use TLS.
     private var session: TLSSession?
-    /// What came behind the handshake.
+    /// Plaintext that arrived together with the end of the TLS handshake.
     private var early: Bytes = []
 
-    /// Connects to `host:port` (`[v6]:port` for IPv6 literals). `security`: TLS, which stands when this returns; nil for
-    /// plain text. `checksHost`: the other side's certificate must name the host.
+    /// Connects to `host:port` (`[v6]:port` for IPv6 literals), and completes a TLS handshake if `security` is given.
+    /// If `checksHost` is true, the peer's certificate must name the host.
     init(
         address: String, security: TLSContext? = nil, checksHost: Bool = false, deadline: Deadline
     ) throws(ClientError) {
@@ -82,7 +83,7 @@ final class BlockingSocket {
 
     /// The peer's certificate, if it has authenticated with one.
     var peerCertificate: Certificate? { session?.peerCertificate }
-    /// What it showed, proven or not.
+    /// The certificates that the peer presented, whether or not they were verified.
     var peerChain: [Certificate] { session?.peerChain ?? [] }
 
     private func begin(_ session: TLSSession, deadline: Deadline) throws(ClientError) {
@@ -92,7 +93,7 @@ final class BlockingSocket {
         self.session = session
     }
 
-    /// Reads once, and answers what TLS wants to have answered.
+    /// Reads from the socket once, appends the decrypted bytes to `plain`, and sends any TLS records that are due.
     private func take(
         _ session: TLSSession, into plain: inout Bytes, deadline: Deadline
     ) throws(ClientError) {

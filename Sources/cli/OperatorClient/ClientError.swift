@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// A failure of a request to a daemon: a kind to act on, a sentence to read.
+/// The failure of a request to a daemon, with a kind for programs and a message for people.
 public struct ClientError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Kind: Hashable, Sendable {
         /// No connection, or the connection broke.
@@ -21,7 +21,7 @@ public struct ClientError: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var kind: Kind
     public var message: String
-    /// Where the peer says to ask instead (`host:port`); empty when it does not.
+    /// The `host:port` to which the peer redirects the client, or an empty string.
     public var redirect: String
 
     public init(_ kind: Kind, _ message: String, redirect: String = "") {

@@ -6,8 +6,8 @@ import KVBase
 import WireProtocol
 
 public enum ClientHandshake {
-    /// Exchanges hellos; answers the daemon's, who is the one that its certificate names. `received` holds what came
-    /// behind it.
+    /// Exchanges hello frames, and returns the daemon's after checking it against the daemon's certificate. Bytes that
+    /// follow it remain in `received`.
     static func exchange(
         _ socket: BlockingSocket, _ received: inout Bytes, as role: Hello.Role = .operatorTool,
         deadline: Deadline
@@ -41,7 +41,7 @@ public enum ClientHandshake {
         return hello
     }
 
-    /// For the audit log: the person at the terminal, also behind sudo, and the machine.
+    /// The `user@host` that the audit log records. Under sudo, it names the user who ran sudo.
     public static let caller: String = {
         let user =
             getenv("SUDO_USER").map { String(cString: $0) }
@@ -58,7 +58,7 @@ public enum ClientHandshake {
         return (kind, body)
     }
 
-    /// With what the header says of levels.
+    /// Reads one frame, and also returns the format versions that its header announces.
     private static func readWhole(
         _ socket: BlockingSocket, _ received: inout Bytes, _ deadline: Deadline
     ) throws(ClientError) -> (FrameKind, FormatVersionRange?, Bytes) {

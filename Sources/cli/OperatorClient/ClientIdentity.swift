@@ -6,11 +6,11 @@ import KVBase
 import SecurityCore
 import SecurityFiles
 
-/// What a directory proves: one that `kvctl user login` made, that of a daemon's own certificate, or one with the seal and the
-/// cluster's state.
+/// The certificate and key with which a client authenticates. They come from a directory that `kvctl user login` wrote,
+/// from a daemon's security directory, or from the CA root secret and the cluster's security state.
 public struct ClientIdentity: Sendable {
     public let identity: Identity
-    /// What was known of the cluster's security when that was written; nil where it was not.
+    /// The cluster's security state as saved beside the certificate, or nil if none was saved.
     public let state: SecurityState?
     let context: TLSContext
     /// The CAs by which daemons are verified.
@@ -21,8 +21,8 @@ public struct ClientIdentity: Sendable {
     /// The identity of a client that has the CA root secret but no certificate.
     private static let ofSeal = Identity(.controller, "seal")
 
-    /// Throws `.notFound` when there is no certificate that can be read, and `.answered(.unauthenticated)` when its time
-    /// is over.
+    /// Throws `.notFound` if the files cannot be read, and `.answered(.unauthenticated)` if they hold no valid
+    /// certificate.
     public init(directory: String) throws(ClientError) {
         let content: SecurityDirectory.Content
         do throws(DatabaseError) {
@@ -33,8 +33,8 @@ public struct ClientIdentity: Sendable {
         try self.init(content, from: directory)
     }
 
-    /// The same of what a daemon has read already. `location`: what to call it. `trusted`: in the place of the
-    /// authorities that `content` names.
+    /// Creates the identity from files that were already read. `location` names them in messages, and `trusted`
+    /// replaces the CAs that `content` lists.
     public init(
         _ content: SecurityDirectory.Content, from location: String, trusted: [Certificate]? = nil
     ) throws(ClientError) {
@@ -96,7 +96,7 @@ public struct ClientIdentity: Sendable {
         return ClientError(kind, error.message)
     }
 
-    /// The field `Authorization` with which this identity asks an admin server for a page, within a minute.
+    /// Returns a signed `Authorization` header for one request to an admin server. It is valid for a minute.
     public func authorization(for method: String, _ path: String) -> String {
         SignedAuthorization.make(method, path, certificate, key, now: UInt64(time(nil)))
     }

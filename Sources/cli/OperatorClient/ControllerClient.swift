@@ -4,7 +4,7 @@ import AdminAPI
 import Glibc
 import KVBase
 
-/// Sends admin requests to the controller of a list that acts, and stays with it.
+/// Finds the active controller among several addresses, and keeps the connection for later admin requests.
 public final class ControllerClient {
     /// `host:port` of each controller; not empty.
     public let addresses: [String]
@@ -18,11 +18,11 @@ public final class ControllerClient {
         self.identity = identity
     }
 
-    /// Sends one request to the controller that acts. While none says so, tries one after the other, follows
-    /// what a standby says of who acts, and, while they answer, asks again until `deadline`.
+    /// Sends one request to the active controller. It tries each address and follows the redirects of standbys, and
+    /// repeats that until `deadline` while an election is in progress.
     ///
-    /// A request is sent again only when no connection was made or the controller refused it as
-    /// not acting: a request that may have been carried out is never repeated.
+    /// A request is sent again only if no connection was made or a standby refused it. A request that may have been
+    /// carried out is never repeated.
     public func call(
         _ verb: String, _ arguments: JSONValue = [:], deadline: Deadline
     ) throws(ClientError) -> JSONValue {
@@ -81,8 +81,8 @@ public final class ControllerClient {
         }
     }
 
-    /// The one that acts in the highest term: where metadata was restored, one of before may act too, and no
-    /// node obeys it.
+    /// Connects to the active controller with the highest term. After a metadata restore, a former controller may still
+    /// claim to be active, although no node obeys it.
     private func newest(_ deadline: Deadline) -> ControllerConnection? {
         var newest: (term: UInt64, connection: ControllerConnection)?
         for address in addresses {
@@ -98,9 +98,9 @@ public final class ControllerClient {
         return newest?.connection
     }
 
-    /// Between two rounds while the controllers elect.
+    /// The pause between two passes over the addresses during an election.
     private static let retrySeconds = 0.1
-    /// For one controller to say whether it acts.
+    /// How long one controller may take to report whether it is active.
     private static let probeSeconds = 0.5
 }
 

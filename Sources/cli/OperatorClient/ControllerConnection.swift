@@ -3,15 +3,15 @@
 import KVBase
 import WireProtocol
 
-/// A connection to one controller. Not for more than one thread.
+/// A blocking connection to one controller. It is not thread-safe.
 public final class ControllerConnection {
-    /// How the controller introduced itself.
+    /// The hello frame that the controller sent.
     public let peer: Hello
     private let socket: BlockingSocket
     private var received: Bytes = []
     private var nextRequest: UInt32 = 1
 
-    /// Connects to `address` (`host:port`) and exchanges hellos; by TLS when there is an `identity`.
+    /// Connects to `address` (`host:port`) and performs the handshake. It uses TLS if there is an `identity`.
     public init(
         address: String, identity: ClientIdentity? = nil, deadline: Deadline
     ) throws(ClientError) {

@@ -9,13 +9,13 @@ import Threads
 public struct DaemonPage: Sendable {
     public var name: String
     public var page: JSONValue
-    /// Milliseconds by which the daemon's clock is ahead of this machine's; 0 when it does not tell its time.
+    /// How many milliseconds the daemon's clock is ahead of this machine's, or 0 if the page has no timestamp.
     let lead: Int
 
-    /// Less may be the time that the answer took.
+    /// A smaller clock difference, in milliseconds, is ignored because the response's delay could explain it.
     private static let leadMin = 5_000
 
-    /// `clock`: when it came, in milliseconds since 1970.
+    /// `clock` is the time at which the page arrived, in milliseconds since 1970.
     init(name: String, page: JSONValue, clock: Int = DaemonPage.wallClock) {
         (self.name, self.page) = (name, page)
         let lead = max(0, page["now"].int ?? clock) - clock
@@ -30,7 +30,7 @@ public struct DaemonPage: Sendable {
         return now.tv_sec * 1_000 + now.tv_nsec / 1_000_000
     }
 
-    /// Those of a router, oldest first, and dated by this machine's clock.
+    /// The slow requests on a router's page, oldest first, with their times converted to this machine's clock.
     public var slowRequests: [SlowRequestView] {
         page["requests"].elements.compactMap { entry in
             guard var request = try? entry.decoded(as: SlowRequestView.self) else { return nil }
@@ -40,7 +40,8 @@ public struct DaemonPage: Sendable {
         }
     }
 
-    /// Asks all of them at once. Those that do not answer in `timeout` seconds are named, with the reason.
+    /// Fetches `path` from all daemons in parallel. `silent` lists those that returned no page within `timeout`
+    /// seconds, with the reason.
     public static func read(
         _ path: String, of daemons: [(name: String, admin: String)], identity: ClientIdentity?,
         timeout: Double
@@ -74,34 +75,35 @@ public struct DaemonPage: Sendable {
 }
 
 public enum SlowRequests {
-    /// By each router.
+    /// The number of slow requests that each router keeps.
     public static let keptMax = 128
-    /// That routers tell of a client's name.
+    /// Routers truncate a client's name to this length.
     public static let clientBytesMax = 128
 
-    /// From when on no router has let one go, in milliseconds since 1970; nil when none has.
+    /// Returns the time since which no router has discarded a slow request, in milliseconds since 1970, or nil if none
+    /// has discarded any.
     public static func keptSince(_ routers: [DaemonPage]) -> Int? {
         routers.map(\.slowRequests).filter { $0.count >= keptMax }
             .compactMap { $0.first?.at }.max()
     }
 
-    /// Routers name none for plain keys.
+    /// Returns the request's table. Routers report no table for a plain key, which belongs to the keyspace table.
     public static func table(of request: SlowRequestView) -> String {
         request.table.isEmpty && !request.key.isEmpty ? Table.keyspace : request.table
     }
 
-    /// What people know its client by.
+    /// Returns the name of the request's client, or else its user, or else its address.
     public static func client(of request: SlowRequestView) -> String? {
         [request.client, request.user, request.address].first { !$0.isEmpty }
     }
 
-    /// The node that had it longest; nil when it waited longer for one.
+    /// Returns the node on which the request spent the most time, or nil if it spent longer waiting for a node.
     public static func holder(of request: SlowRequestView) -> String? {
         let longest = request.tried.max { $0.tookMillis < $1.tookMillis }
         return (longest?.node ?? request.node).value
     }
 
-    /// Those of all routers, the newest last. `since`: in milliseconds since 1970.
+    /// Returns the slow requests of all routers, newest last. `since` is in milliseconds since 1970.
     public static func list(
         _ routers: [DaemonPage], since: UInt64, table: String?, limit: Int
     ) -> [SlowRequestView] {

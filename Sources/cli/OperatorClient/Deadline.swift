@@ -6,7 +6,7 @@ import Glibc
 public struct Deadline: Sendable {
     let nanoseconds: UInt64
 
-    /// `seconds` from now; a hundred years at most.
+    /// Creates a deadline `seconds` from now, but at most a hundred years away.
     public init(seconds: Double) {
         nanoseconds = Self.now() + UInt64(min(max(0, seconds), 3e9) * 1e9)
     }
@@ -20,7 +20,7 @@ public struct Deadline: Sendable {
 
     public var hasPassed: Bool { Self.now() >= nanoseconds }
 
-    /// 0 when it has passed.
+    /// The time until the deadline, or 0 once it has passed.
     var secondsLeft: Double {
         let now = Self.now()
         return nanoseconds > now ? Double(nanoseconds - now) / 1e9 : 0

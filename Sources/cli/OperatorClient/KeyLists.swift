@@ -3,7 +3,7 @@
 import AdminAPI
 import ShardCore
 
-/// Tables are among them, because clients see a table as a hash of database 0.
+/// The largest and the fastest-growing keys. Tables count as keys, because clients see a table as a hash of database 0.
 struct KeyLists {
     let largest: [WhoView.Key]
     let growing: [WhoView.Key]

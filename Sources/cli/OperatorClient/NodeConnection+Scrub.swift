@@ -4,8 +4,8 @@ import KVBase
 import WireProtocol
 
 extension NodeConnection {
-    /// The checks of the disks of the node at `address` (`host:port` of its RPC), after those that
-    /// have none under way were started when `starts` says so.
+    /// Returns the scrub status of each disk of the node at `address` (its RPC `host:port`). If `starts` is true, the
+    /// node first starts a scrub on each disk that has none running.
     public static func scrub(
         address: String, starts: Bool, identity: ClientIdentity? = nil, deadline: Deadline
     ) throws(ClientError) -> [ScrubStatus] {

@@ -5,7 +5,7 @@ import ShardCore
 import WireProtocol
 
 public enum NodeConnection {
-    /// Everything the node at `address` (`host:port` of its RPC) knows.
+    /// Fetches the replicas and the cluster map that a node has stored. `address` is its RPC `host:port`.
     public static func inventory(
         address: String, identity: ClientIdentity? = nil, deadline: Deadline
     ) throws(ClientError) -> NodeInventory {

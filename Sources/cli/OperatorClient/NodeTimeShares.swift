@@ -4,12 +4,12 @@ import KVBase
 import ShardCore
 
 struct NodeTimeShares {
-    /// Nanoseconds per unit of weight.
+    /// The CPU time that one unit of request weight costs, in nanoseconds.
     private let price: Double
     /// The work of all pages, in nanoseconds per second.
     private var total = 0.0
 
-    /// `pages` are all of routers or all of nodes.
+    /// `pages` are the `/debug/who` pages either of all routers or of all nodes.
     init(of pages: [JSONValue], price: RequestPrice) {
         self.price = Double(price.permille) / 1_000
         total = pages.reduce(0) { sum, page in
@@ -17,7 +17,7 @@ struct NodeTimeShares {
         }
     }
 
-    /// The nominal price unless some node measures its CPU time.
+    /// Returns the CPU time per unit of request weight that the nodes measured, or the nominal price if none did.
     static func price(of nodes: [JSONValue]) -> RequestPrice {
         var (cpuTime, weight) = (0.0, 0.0)
         for page in nodes {
@@ -48,6 +48,6 @@ struct NodeTimeShares {
 extension JSONValue {
     /// The period that a `/debug/who` page covers.
     var spanSeconds: Double { Swift.max((self["span_ms"].number ?? 0) / 1_000, 0.001) }
-    /// Together they cover all of the page's requests.
+    /// The page's lines for named tables and its line for all others, which together cover all its requests.
     var tableLines: [JSONValue] { self["tables"].elements + [self["other_tables"]] }
 }

@@ -24,7 +24,7 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
 
     public struct Node: Decodable, Hashable, Sendable {
         public var name: String
-        /// As the controller issued it; 0 until the node has registered.
+        /// The ID that the controller assigned, or 0 until the node has registered.
         public var id: Int
         public var pid: Int32?
         public var rpc: String
@@ -64,7 +64,7 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
 
     public struct Prometheus: Decodable, Hashable, Sendable {
         public var pid: Int32?
-        /// Where its pages are.
+        /// The base URL of the Prometheus server.
         public var url: String
 
         public init(pid: Int32?, url: String) {
@@ -76,12 +76,12 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
     public var routers: [Router]
     public var nodes: [Node]
     public var controllers: [Controller]
-    /// Nil, and not in the file, when the playground has none.
+    /// This is nil, and omitted from the file, if the playground runs no Prometheus.
     public var prometheus: Prometheus?
     /// The directory of the client certificate; nil, and omitted from the file, if none is needed.
     public var identity: String?
 
-    /// Nil, and not in the file, for the first one.
+    /// The version of the file's format. It is nil, and omitted from the file, in version 1.
     public var version: Int?
 
     public static let fileName = "playground.json"
@@ -118,7 +118,8 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
             }
     }
 
-    /// Looks at the version of a playground's file before anything else of it is read.
+    /// Throws `.newer` if a later release wrote the file. Call it before decoding, which could fail with a less helpful
+    /// error.
     public static func refuseNewer(_ data: Data, _ path: String) throws(ClientError) {
         struct Head: Decodable { var version: Int? }
         let head = try? JSONDecoder().decode(Head.self, from: data)

@@ -18,7 +18,8 @@ extension JSONValue {
 
 private struct TypeMismatch: Error, CustomStringConvertible {
     let expected: String
-    /// Filled in while the error propagates, so that successful decoding tracks no path.
+    /// The path of the invalid field. It is filled in while the error propagates, so that successful decoding tracks no
+    /// path.
     var path = ""
 
     var description: String { "result\(path) is not of type \(expected)" }

@@ -8,18 +8,18 @@ public struct ResponseReport {
     private static let stepMs = 300_000.0
 
     public private(set) var commands = 0.0
-    /// Commands that failed, but not by what their client asked for.
+    /// The number of commands that failed for a reason other than the client's own request.
     public private(set) var errors = 0.0
-    /// The estimated p99 latency; nil when no node was asked.
+    /// The estimated p99 latency, or nil if the routers have timed no request.
     public private(set) var slowestPercentMs: Double?
-    /// In the order of time.
+    /// The intervals that had slow or failed requests, oldest first.
     public private(set) var troubles: [Trouble] = []
-    /// That these are of: a day, or as long as the oldest router runs.
+    /// The period that `troubles` covers: a day, or the uptime of the oldest router if that is shorter.
     public private(set) var troubleSeconds = 0.0
-    /// Routers of a version that does not tell it.
+    /// The names of the routers that are too old to report response statistics.
     public private(set) var without: [String] = []
 
-    /// Nil when none of them tells it.
+    /// Returns nil if no router reports response statistics.
     init?(_ routers: [DaemonPage]) {
         var durations: [Int: Double] = [:]
         var troubles: [Int: Trouble] = [:]
@@ -48,8 +48,8 @@ public struct ResponseReport {
         slowestPercentMs = Self.slowestPercent(durations.sorted { $0.key < $1.key })
     }
 
-    /// `buckets`: by the microseconds above which they begin. Each ends where the next begins, and is taken to be
-    /// filled evenly; the last one has no end.
+    /// Interpolates the p99 of a histogram, in milliseconds. The keys are the sorted lower bounds of the buckets in
+    /// microseconds, and the last bucket has no upper bound.
     private static func slowestPercent(_ buckets: [(key: Int, value: Double)]) -> Double? {
         var faster = buckets.reduce(0) { $0 + $1.value } * 0.99
         for (index, bucket) in buckets.enumerated() where bucket.value > 0 {

@@ -4,14 +4,14 @@ import Cryptography
 import KVBase
 import RESP
 
-/// A connection to one router. Not for more than one thread.
+/// A blocking Redis protocol connection to one router. It is not thread-safe.
 public final class RouterConnection {
     private let socket: BlockingSocket
     private var parser = ReplyParser()
     private let password: Bytes?
 
-    /// Connects to `address` (`host:port`); by TLS when there is an `identity`, whose user the router then knows.
-    /// `password` is said when the router asks for one.
+    /// Connects to `address` (`host:port`). With an `identity` it uses TLS, and the certificate authenticates the user.
+    /// `password` is sent only if the router demands authentication.
     public init(
         address: String, identity: ClientIdentity? = nil, password: Bytes?, deadline: Deadline
     ) throws(ClientError) {
@@ -29,8 +29,8 @@ public final class RouterConnection {
             address: address, security: tls, checksHost: true, deadline: deadline)
     }
 
-    /// Sends a command and waits for its reply. Throws `.answered` when that is an error: the
-    /// first word of a typed error tells which code, and the message keeps it.
+    /// Sends a command and waits for its reply. An error reply is thrown as `.answered`, with the code that its first
+    /// word stands for and the whole line as the message.
     public func call(_ arguments: [Bytes], deadline: Deadline) throws(ClientError) -> RESPReply {
         do throws(ClientError) {
             return try exchange(arguments, deadline: deadline)
@@ -50,13 +50,13 @@ public final class RouterConnection {
         return try receive(deadline: deadline)
     }
 
-    /// Sends encoded commands whose replies `receive` brings, in their order. Precondition: `call` has succeeded, so
-    /// that the router knows who asks.
+    /// Sends a pipeline of encoded commands, whose replies `receive` returns in order. A `call` must have succeeded
+    /// before, so that the connection is authenticated.
     public func send(_ commands: Bytes, deadline: Deadline) throws(ClientError) {
         try socket.send(commands, deadline: deadline)
     }
 
-    /// Waits for the next reply. Throws as `call` does; behind an error that was answered the others follow.
+    /// Waits for the next reply, and throws as `call` does. After an error reply, the later replies can still be read.
     public func receive(deadline: Deadline) throws(ClientError) -> RESPReply {
         while true {
             if let reply = try nextReply() {

@@ -2,14 +2,14 @@
 
 import AdminAPI
 
-/// What all routers and nodes have counted, put together.
+/// The load of each table, client and command, summed over all routers and nodes, for `kvctl load who`.
 public struct WhoReport {
     public struct Line {
         public var name: [String]
         /// The share of the time that all routers, or all nodes, spent on requests, in percent.
         public var routers = 0.0
         public var nodes = 0.0
-        /// Per second, as routers count.
+        /// The rates per second, as the routers count them.
         public var operations = 0.0
         public var records = 0.0
         public var receivedBytes = 0.0
@@ -18,33 +18,34 @@ public struct WhoReport {
         public var tables: Set<String> = []
     }
 
-    /// The line of tables that were dropped before a router had noted their names.
+    /// The name shown for tables that were dropped before any router had recorded their names.
     static let dropped = "(dropped tables)"
 
     public let limit: Int
-    /// That the figures cover.
+    /// The length of the period that the report covers.
     public let seconds: Double
-    /// Per second, of all tables.
+    /// The operations per second on all tables.
     public private(set) var operations = 0.0
-    /// Nil when no router tells it.
+    /// This is nil if no router reports response statistics.
     public let responses: ResponseReport?
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
-    /// The costliest first.
+    /// The commands, in descending order of CPU time.
     public private(set) var commands: [WhoView.Command] = []
     private let keys: KeyLists
 
     public var largestKeys: [WhoView.Key] { keys.largest }
     public var growingKeys: [WhoView.Key] { keys.growing }
 
-    /// `tables`: all, as the controller lists them.
+    /// `tables` is the controller's list of all tables.
     public init(routers: [DaemonPage], nodes: [DaemonPage], tables: [TableView], limit: Int) {
         var names: [Int: String] = [:]
         for table in tables { names[Int(table.id)] = table.name }
         self.init(routers: routers, nodes: nodes, tableNames: names, sizes: tables, limit: limit)
     }
 
-    /// `tableNames`: by id, for nodes know no others. Routers know those of tables that were dropped lately.
+    /// `tableNames` maps IDs to names, because nodes report only IDs. The routers' pages add the names of recently
+    /// dropped tables.
     init(
         routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String],
         sizes: [TableView] = [], limit: Int
@@ -120,7 +121,7 @@ public struct WhoReport {
         }
     }
 
-    /// How many percent of the effort of `all` one unit is there.
+    /// Returns the percentage of the total effort per second, `all`, that one unit of effort on this page represents.
     private static func share(of page: JSONValue, in all: Double) -> Double {
         all > 0 ? 100 / page.spanSeconds / all : 0
     }

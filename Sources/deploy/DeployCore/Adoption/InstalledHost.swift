@@ -53,7 +53,7 @@ public struct InstalledCluster: Equatable, Sendable {
             self.addresses = addresses.compactMap { try? SocketAddress.parse($0) }
         }
 
-        /// Its host as other hosts know it.
+        /// The member's host name or IP address, as other hosts reach it.
         public var host: String? {
             addresses.first { !$0.isLoopback && !$0.isEveryInterface }?.host
         }
@@ -93,8 +93,8 @@ public struct InstalledCluster: Equatable, Sendable {
 }
 
 extension Topology {
-    /// Just enough to call the cluster from the controllers among `hosts`, which are named after their
-    /// SSH destinations.
+    /// Creates a minimal topology that suffices to call the cluster from the controllers among `hosts`, which are named
+    /// after their SSH destinations.
     public init(controllersOf hosts: [InstalledHost]) throws(DeployError) {
         let controllers = hosts.compactMap { host in
             host.daemons.first { $0.role == .controller }.map {
@@ -111,7 +111,7 @@ extension Topology {
 }
 
 extension Topology.Daemon {
-    /// With all settings that a topology file can express.
+    /// Describes an installed daemon, with all its settings that a topology file can express.
     init(_ installed: DaemonSettings) {
         let role = installed.role
         self.init(

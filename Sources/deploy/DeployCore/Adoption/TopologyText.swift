@@ -4,7 +4,8 @@ import KVBase
 public enum TopologyText {
     private static let reference = "# Reference: /usr/share/rangekeeper/docs/reference/topology.md"
 
-    /// The addresses are reserved for documentation, so an unedited file names no real machine.
+    /// An example topology file. Its addresses are reserved for documentation, so an unedited file names no real
+    /// machine.
     public static let template = """
         \(reference)
         name: main

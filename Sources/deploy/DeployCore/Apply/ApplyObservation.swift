@@ -63,7 +63,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
         public var isSpare = false
         public var isInMaintenance = false
         public var replicas = 0
-        /// Empty if the active controller has not heard from it.
+        /// The node's data directories, or none if the active controller has not heard from it.
         public var disks: [String] = []
 
         public init(name: String, id: Int) { (self.name, self.id) = (name, id) }
@@ -91,7 +91,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     func node(_ name: String) -> Node? { nodes.first { $0.name == name } }
     func controller(_ name: String) -> Controller? { controllers.first { $0.name == name } }
 
-    /// The controller renames a node to `NAME~ID` when an empty node takes its name.
+    /// Returns the former nodes of this name. The controller renames a node to `NAME~ID` when an empty node takes its
+    /// name.
     func predecessors(of name: String) -> [Node] {
         nodes.filter { $0.name == "\(name)~\($0.id)" }
     }
@@ -114,13 +115,14 @@ public struct ClusterConfiguration: Equatable, Sendable {
 }
 
 extension Topology.Daemon {
-    /// A node keeps a copy on each disk.
+    /// The paths of the daemon's certificate. A node keeps a copy on each disk.
     var certificatePaths: [String] {
         ([identityDirectory] + disks.dropFirst().map { $0 + "/security" })
             .map { $0 + "/certificate.pem" }
     }
 
-    /// Empty until it stores data. A controller creates its log when it becomes a member.
+    /// The directories that stay empty until the daemon stores data. A controller creates its log when it becomes a
+    /// member.
     var storageDirectories: [String] {
         role == .controller ? disks.map { $0 + "/quorum/log" } : disks
     }

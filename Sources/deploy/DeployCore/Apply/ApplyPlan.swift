@@ -1,12 +1,12 @@
 // The steps that bring a cluster to its topology, or the reasons not to.
 
 public struct ApplyPlan: Equatable, Sendable {
-    /// Empty if there are refusals.
+    /// The steps to run, in order. There are none if the plan has refusals.
     public var steps: [ApplyStep] = []
     public var refusals: [ApplyRemark] = []
     public var notes: [ApplyRemark] = []
     public var createsCluster = false
-    /// Also true if an earlier run began the creation.
+    /// Whether the plan creates the cluster, or finishes a creation that an earlier run began.
     public var completesCreation = false
     /// The steps only start the controllers. The rest can be planned once they answer.
     public var isPartial = false
@@ -21,12 +21,12 @@ public struct ApplyPlan: Equatable, Sendable {
         }
     }
 
-    /// False if it only waits or keeps records.
+    /// Whether any step does more than wait or update the inventory.
     public var changesAnything: Bool {
         steps.contains { ($0.description?.action ?? "wait") != "wait" }
     }
 
-    /// It puts a new service or directory on a host.
+    /// Whether the plan puts a new service or directory on a host.
     public var needsHostChecks: Bool {
         !isPartial
             && steps.contains {
@@ -54,7 +54,7 @@ public struct ApplyPlan: Equatable, Sendable {
         return nil
     }
 
-    /// Runs of steps. Within one, the steps of different hosts may run in parallel.
+    /// The steps, divided into consecutive batches. Within a batch, the steps of different hosts may run in parallel.
     public var batches: [[ApplyStep]] {
         var batches: [[ApplyStep]] = []
         for step in steps {
@@ -89,7 +89,7 @@ public struct ApplyRemark: Equatable, Sendable {
     }
 }
 
-/// Every step can be repeated, and none deletes a data directory.
+/// One step of an `ApplyPlan`. Every step can be repeated, and none deletes a data directory.
 public struct ApplyStep: Equatable, Sendable {
     public enum Stage: String, Sendable {
         case record, install, validate, configure, start, remove, restart, controllers, services
@@ -104,11 +104,11 @@ public struct ApplyStep: Equatable, Sendable {
     public var stage: Stage
     public var action: Action
 
-    /// Nil unless the step involves one host only.
+    /// The step's host if it involves only one, and otherwise nil.
     public var localHost: String? { if case .host(let name, _) = action { name } else { nil } }
 }
 
-/// Involves one host only.
+/// An action that involves only one host.
 public enum HostAction: Equatable, Sendable {
     case install([String], version: String)
     case installSystemPackages([String])
@@ -121,10 +121,11 @@ public enum HostAction: Equatable, Sendable {
     case removeFile(String)
     case reloadSystemd
     case enable(ManagedService)
-    /// `afresh`: ends a process that has outdated files or no certificate.
+    /// Starts the service. If `afresh` is true, a running process is ended first, because it has outdated files or no
+    /// certificate.
     case start(ManagedService, afresh: Bool)
     case reload(ManagedService)
-    /// Also disables it.
+    /// Stops the service and disables it.
     case stop(ManagedService)
 }
 

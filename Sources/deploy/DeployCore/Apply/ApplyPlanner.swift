@@ -5,7 +5,7 @@ import KVBase
 
 public struct ApplyPlanner {
     public static let rootSecretPath = HostPaths.credential("kvcontrollerd.security.seal")
-    /// The limit of the controllers' roster.
+    /// The most controllers that a cluster can have.
     private static let controllersMax = 5
     /// Credentials that all daemons of a role have in common.
     private static let sharedCredentials = [
@@ -52,7 +52,8 @@ public struct ApplyPlanner {
             !plan.isPartial && opening.isCreating
     }
 
-    /// Adds before it removes, and removes dead members before it restarts live ones.
+    /// Plans the changes to a running cluster. It adds members before it removes any, and removes dead members before
+    /// it restarts live ones.
     private mutating func converge() {
         let new = situation.newControllers
         let current = situation.daemons(.controller).filter { placed in
@@ -85,7 +86,7 @@ public struct ApplyPlanner {
         plan.notes = ApplyNotes.notes(in: situation)
     }
 
-    /// Controllers without data stay off: they could form a second cluster.
+    /// Starts the stopped controllers. Those without data stay off, because they could form a second cluster.
     private mutating func reviveControllers() {
         let stopped = situation.daemons(.controller).filter {
             ($0.facts.hasData(of: $0.daemon) || $0.daemon.usesEtcd)
@@ -189,7 +190,7 @@ public struct ApplyPlanner {
         }
     }
 
-    /// Prometheus, HAProxy, and the target that starts everything at boot.
+    /// Updates Prometheus, HAProxy, and the systemd target that starts everything at boot.
     private mutating func updateServices() {
         stage = .services
         for host in situation.reachable {
@@ -379,7 +380,7 @@ public struct ApplyPlanner {
         record(closing)
     }
 
-    /// From here on their data is protected, even if a later step keeps failing.
+    /// Records the daemons as members in the inventory, which protects their data even if a later step keeps failing.
     private mutating func recordJoined(_ daemons: [Placed]) {
         var next = latest
         for placed in daemons { next.markJoined(placed.daemon) }
@@ -401,7 +402,7 @@ public struct ApplyPlanner {
         plan.steps.append(ApplyStep(stage: stage, action: .cluster(action)))
     }
 
-    /// Does nothing for an unreachable host.
+    /// Plans actions on one host, unless it is unreachable.
     private mutating func on(_ name: String, _ body: (inout HostPlanner) -> Void) {
         guard var host = hosts[name] else { return }
         body(&host)

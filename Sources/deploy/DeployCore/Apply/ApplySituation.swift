@@ -4,7 +4,7 @@
 import KVBase
 
 struct ApplySituation {
-    /// A daemon of the file, on a reachable host.
+    /// A daemon of the topology file, with the facts of its host, which is reachable.
     struct Placed {
         let host: Topology.Host
         let daemon: Topology.Daemon
@@ -33,7 +33,7 @@ struct ApplySituation {
         }
     }
 
-    /// Empty while no controller answers.
+    /// The observed cluster, or an empty configuration while no controller responds.
     var cluster: ClusterConfiguration {
         observed.cluster ?? .init(id: "", requiresAuthentication: topology.isSecure)
     }
@@ -62,7 +62,7 @@ struct ApplySituation {
 
     var leaving: [Inventory.Member] { inventory.members(removedFrom: topology) }
 
-    /// Nil if it is unreachable, or if another machine now answers for a removed host.
+    /// Returns the host's facts, or nil if it is unreachable or another machine now has the address of a removed host.
     func facts(ofOwn host: String) -> HostFacts? {
         let isOwn =
             topology.host(named: host) != nil
@@ -70,7 +70,7 @@ struct ApplySituation {
         return isOwn ? observed.hosts[host] : nil
     }
 
-    /// The cluster counts on data that the host does not have.
+    /// Returns whether the cluster expects the daemon to have data that its host lacks.
     func hasLostData(_ placed: Placed) -> Bool {
         let (daemon, facts) = (placed.daemon, placed.facts)
         guard daemon.role != .router, !daemon.usesEtcd, cluster.contains(daemon) else {
@@ -86,7 +86,8 @@ struct ApplySituation {
             || cluster.requiresAuthentication && !facts.hasCertificate(of: daemon)
     }
 
-    /// A member with a certificate gets no token: an operator may have revoked it on purpose.
+    /// Returns whether the daemon needs a join token. A member with a certificate gets none, because an operator may
+    /// have revoked it on purpose.
     func needsToken(_ placed: Placed) -> Bool {
         let daemon = placed.daemon
         guard cluster.requiresAuthentication, !daemon.usesExternalCA else { return false }
@@ -97,7 +98,8 @@ struct ApplySituation {
             || placed.member?.phase != .joined && !cluster.contains(daemon)
     }
 
-    /// An operator stopped it. A node that an interrupted restart left behind has a marker.
+    /// Returns whether an operator has stopped the node for maintenance. A node that an interrupted restart left
+    /// stopped has a restart marker instead.
     func isStoppedForMaintenance(_ placed: Placed) -> Bool {
         let service = ManagedService(placed.daemon)
         return placed.daemon.role == .node
@@ -153,7 +155,7 @@ struct ApplySituation {
         return result
     }
 
-    /// What to store before the first change: it covers both the old file and the new one.
+    /// The inventory to store before the first change. It covers both the old topology file and the new one.
     var openingInventory: Inventory {
         var next = inventory
         if isBootstrap { next.isCreating = true }
@@ -179,7 +181,7 @@ struct ApplySituation {
         return next
     }
 
-    /// What to store after the last change.
+    /// Returns the inventory to store after the last change.
     func closingInventory(after opening: Inventory) -> Inventory {
         var next = opening
         next.isCreating = false

@@ -2,7 +2,7 @@
 
 extension ApplyStep {
     public struct Description: Equatable, Sendable {
-        /// Stable, for scripts.
+        /// The name of the action in JSON output, which scripts rely on.
         public let action: String
         public let text: String
         public var host: String?
@@ -16,7 +16,7 @@ extension ApplyStep {
         }
     }
 
-    /// Nil for bookkeeping.
+    /// How the step is shown to the operator, or nil for a step that only keeps records.
     public var description: Description? {
         switch action {
         case .cluster(let action): return Self.describe(action)

@@ -5,8 +5,8 @@ import SettingsCore
 extension DesiredFile {
     private static let differenceLinesMax = 40
 
-    /// `-` marks what the host has, and `+` what replaces it. Settings are compared by meaning, and
-    /// those that may be secrets are masked.
+    /// Returns the lines of a diff, in which `-` marks what the host has and `+` what replaces it. Settings are
+    /// compared by meaning, and those that may be secrets are masked.
     func difference(from found: FileFacts) -> [String] {
         let old = found.text ?? ""
         var lines: [String] = []

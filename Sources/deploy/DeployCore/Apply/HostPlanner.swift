@@ -76,7 +76,7 @@ struct HostPlanner {
         reloadSystemd()
     }
 
-    /// Starts it unless it runs. `interrupts`: a running one is restarted too.
+    /// Starts the service unless it is running. If `interrupts` is true, a running service is restarted.
     mutating func start(_ service: ManagedService, interrupts: Bool = false) {
         if !service.isEnabled(on: facts) { actions.append(.enable(service)) }
         if interrupts || !isActive(service) {
@@ -94,7 +94,8 @@ struct HostPlanner {
         setState(service.reloadMarker, nil)
     }
 
-    /// A rolling restart clears the marker itself.
+    /// Plans as if the service had restarted. No action is needed, because the rolling restart clears the marker
+    /// itself.
     mutating func assumeRestarted(_ service: ManagedService) {
         facts.state[service.restartMarker] = nil
     }
@@ -109,7 +110,8 @@ struct HostPlanner {
         clearMarkers(of: service)
     }
 
-    /// Settings and credentials stay with the data that they belong to, and so do edited files.
+    /// Removes the deployed files that the host no longer needs. Settings and credentials stay with the data that they
+    /// belong to, and edited files stay too.
     mutating func removeFiles(notIn desired: DesiredHost) {
         for (path, file) in facts.files.sorted(by: { $0.key < $1.key })
         where file.origin == .deployed && path.hasPrefix("/etc/") && !path.hasSuffix(".ini")

@@ -28,7 +28,7 @@ public struct Inventory: Equatable, Codable, Sendable {
         public var disks: [String]
         /// The address of the daemon's main port.
         public var address: String
-        /// As in the last applied file. The controller may have used the spare since.
+        /// Whether the last applied topology file made the node a spare. The controller may have used it since.
         public var isSpare: Bool
         public var phase: Phase
 
@@ -84,7 +84,7 @@ public struct Inventory: Equatable, Codable, Sendable {
             && (clusterID == nil || other.clusterID == nil || clusterID == other.clusterID)
     }
 
-    /// The current one among the hosts' `copies`, or an empty one.
+    /// Chooses the current inventory among the hosts' `copies`, or creates an empty one.
     public init(of name: String, clusterID: String? = nil, among copies: [String: Inventory]) {
         self.init(name: name)
         self.clusterID = clusterID
@@ -114,12 +114,14 @@ public struct Inventory: Equatable, Codable, Sendable {
         return members.filter { !wanted.contains([$0.role.rawValue, $0.name]) }
     }
 
-    /// The active controller may be one that the file no longer lists, or lists at another address.
+    /// The addresses of all recorded controllers. The active one may be missing from the topology file, or be listed
+    /// there at another address.
     public var controllerAddresses: [String] {
         members.filter { $0.role == .controller }.map(\.address)
     }
 
-    /// Without those that the file lists under another name: they are not to be locked twice.
+    /// Returns the hosts that the topology no longer has. A host that was only renamed is left out, so that it is not
+    /// locked twice.
     public func hosts(removedFrom topology: Topology) -> [Host] {
         hosts.filter { topology.host(named: $0.name) == nil && successor(of: $0, topology) == nil }
     }

@@ -3,11 +3,11 @@
 public struct ManagedService: Equatable, Sendable {
     static let optionalUnits = [Topology.Prometheus.unit, Topology.HAProxy.unit]
 
-    /// Set while systemd has yet to read a changed unit file.
+    /// This key in a host's stored state is set while systemd has yet to read a changed unit file.
     static let systemdMarker = "reload.systemd"
 
     public let unit: String
-    /// In starting order.
+    /// All units of the service, in starting order.
     public let units: [String]
     /// Keys in the host's stored state. They are set before a file changes, and cleared once the
     /// service has loaded it.
@@ -21,7 +21,7 @@ public struct ManagedService: Equatable, Sendable {
 
     init(unit: String) { (self.unit, units) = (unit, [unit]) }
 
-    /// Also true while it starts or stops: it may have read its files already.
+    /// Returns whether a unit is running, starting or stopping, and so may have read its files already.
     func isStarted(on host: HostFacts) -> Bool {
         units.contains {
             !["inactive", "failed"].contains(host.units[$0]?.activeState ?? "inactive")

@@ -2,13 +2,14 @@
 
 extension ApplyPlan {
     public struct Row: Equatable, Sendable {
-        /// Empty for a step of the whole cluster.
+        /// The hosts that the row applies to, or none for a step of the whole cluster.
         public var hosts: [String]
         public var text: String
         public var details: [String]
     }
 
-    /// In a shared row, `node-HOST` stands for the default name of each host's node.
+    /// The plan as rows of a table. In a row that several hosts share, `node-HOST` stands for the default name of each
+    /// host's node.
     public var rows: [Row] {
         var rows: [(row: Row, shared: String)] = []
         var (stage, start) = (ApplyStep.Stage.record, 0)

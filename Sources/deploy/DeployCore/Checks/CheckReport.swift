@@ -31,7 +31,7 @@ public struct CheckFinding: Hashable, Sendable {
 
     public var severity: Severity
     public var code: Code
-    /// Nil if it concerns the whole cluster.
+    /// The host that the finding is about, or nil if it concerns the whole cluster.
     public var host: String?
     public var message: String
     public var remedy: String
@@ -66,7 +66,7 @@ public struct CheckObservations: Sendable {
 }
 
 public struct CheckReport: Sendable {
-    /// Failures first.
+    /// All findings, with the failures first.
     public let findings: [CheckFinding]
     public let observations: CheckObservations
 

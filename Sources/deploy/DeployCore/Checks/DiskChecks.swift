@@ -44,7 +44,7 @@ struct DiskChecks {
         findings.append(CheckFinding(severity, code, host: host.name, message, remedy: remedy))
     }
 
-    /// Nil, with a finding, if nothing can be stored there as intended.
+    /// Returns the directory's facts. If data cannot be stored there as intended, it adds a finding and returns nil.
     private mutating func usableDirectory(_ path: String) -> DirectoryFacts? {
         guard let directory = host.directories[path] else { return nil }
         let missing = host.missingMounts.first {

@@ -15,7 +15,7 @@ enum LayoutChecks {
         return zip(byHost, byZone).compactMap { $0 ?? $1 }
     }
 
-    /// One entry for each role.
+    /// Returns, for each role, a finding if its daemons depend too much on one failure domain, and otherwise nil.
     private static func risks(
         _ topology: Topology, _ code: CheckFinding.Code, noun: String,
         domain: (Topology.Host) -> String

@@ -11,13 +11,13 @@ public struct Endpoint: Hashable, Sendable {
     public let temporaryListener: SocketAddress?
     /// The names of the hosts that connect to it.
     public let clients: [String]
-    /// The cluster cannot work without it.
+    /// Whether the cluster cannot work unless the port is reachable.
     let isEssential: Bool
 }
 
 public enum NetworkChecks {
-    /// Omits the ports that another program holds, and those that a starting daemon is about to take.
-    /// Also omits the socket of a stopped router, which a connection would start.
+    /// Returns the ports to test. It omits those that another program holds or a starting daemon is about to bind, and
+    /// the socket of a stopped router, which a connection would start.
     public static func endpoints(_ topology: Topology, facts: [String: HostFacts]) -> [Endpoint] {
         DaemonRole.allCases.flatMap(topology.daemons).flatMap { host, daemon in
             Topology.Daemon.Port.allCases.compactMap { port -> Endpoint? in
@@ -112,12 +112,13 @@ public enum NetworkChecks {
 }
 
 extension ListenerFacts {
-    /// Also true for the socket unit of the service `wanted`.
+    /// Returns whether the listener belongs to the service `wanted` or to its socket unit.
     fileprivate func belongs(to wanted: String) -> Bool {
         unit.split(separator: ".").dropLast() == wanted.split(separator: ".").dropLast()
     }
 
-    /// A host name may resolve to any address but a loopback one.
+    /// Returns whether the listener blocks `wanted`. A host name is assumed to resolve to any address but a loopback
+    /// one.
     fileprivate func conflicts(with wanted: SocketAddress) -> Bool {
         guard address.port == wanted.port else { return false }
         if address.isEveryInterface || wanted.isEveryInterface { return true }

@@ -43,7 +43,7 @@ public struct DaemonSettings: Equatable, Sendable {
         self[name]?.split(separator: ",").map(String.init) ?? []
     }
 
-    /// The file, without sections: a key may carry the name of its section.
+    /// The text of the settings file. It has no section headers, because a key may carry the name of its section.
     public var text: String {
         values.sorted { $0.key < $1.key }.map { name, value in
             let needsQuotes = value.contains { "#;'\"".contains($0) }
@@ -60,7 +60,8 @@ public struct DaemonSettings: Equatable, Sendable {
         }
     }
 
-    /// What a daemon that runs with `old` needs.
+    /// Returns what a daemon that runs with `old` needs in order to adopt these settings, such as a reload or a
+    /// restart.
     public func effect(replacing old: DaemonSettings) -> ChangeEffect {
         changes(from: old).map { effect(ofChanging: $0, from: old) }.max() ?? .nothing
     }
@@ -82,7 +83,7 @@ public struct DaemonSettings: Equatable, Sendable {
         }
     }
 
-    /// Addresses by controller name.
+    /// The addresses of the controller's peers, by name.
     var peers: [String: String] {
         var addresses: [String: String] = [:]
         for peer in list("peers") {

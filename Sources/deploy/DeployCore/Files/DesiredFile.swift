@@ -10,7 +10,7 @@ public struct DesiredFile: Equatable, Sendable {
         case settings(DaemonRole)
         /// The drop-in with the address of `kvrouter.socket`.
         case socket
-        /// Any change has this effect.
+        /// Another kind of file, for which every change has the given effect.
         case other(ChangeEffect)
     }
 
@@ -45,7 +45,7 @@ public struct DesiredFile: Equatable, Sendable {
         return effect(replacing: existing) == .nothing
     }
 
-    /// Nil unless it is a daemon's settings file.
+    /// The parsed content if this is a daemon's settings file, and otherwise nil.
     public var settings: DaemonSettings? {
         guard case .settings(let role) = kind else { return nil }
         return DaemonSettings(role, text: content)

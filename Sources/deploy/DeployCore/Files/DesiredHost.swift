@@ -6,11 +6,11 @@ public struct DesiredHost: Equatable, Sendable {
     public var packages: [String] = []
     /// Packages of the distribution.
     public var systemPackages: [String] = []
-    /// Owned by `rangekeeper`, with mode 750.
+    /// The directories to create, owned by `rangekeeper` and with mode 750.
     public var directories: [String] = []
     public var files: [DesiredFile] = []
     public var secrets: [DesiredSecret] = []
-    /// To enable and start, in this order.
+    /// The systemd units to enable and start, in this order.
     public var units: [String] = []
     public var ports: [DesiredPort] = []
     /// Where Prometheus expects the output of `kvctl certs ca`, with mode 644. It rereads the
@@ -27,6 +27,6 @@ public struct DesiredSecret: Equatable, Sendable {
 
 public struct DesiredPort: Equatable, Sendable {
     public var port: UInt16
-    /// The service that listens on it.
+    /// The systemd service that listens on the port.
     public var unit: String
 }

@@ -58,7 +58,8 @@ extension Topology.Backup {
         return values
     }
 
-    /// The same place as under `backup.destination`, so that either form restores from `destination`.
+    /// Returns the URL of one part of the backup. It is the path that `backup.destination` would use, so that either
+    /// form of the settings restores from `destination`.
     private func location(of part: String) -> String {
         let path = destination.prefix { $0 != "?" }
         return "\(path)\(path.hasSuffix("/") ? "" : "/")\(part)\(destination[path.endIndex...])"
@@ -70,12 +71,13 @@ extension Topology.Host {
         address.contains(":") || address.allSatisfy { $0.isNumber || $0 == "." }
     }
 
-    /// All interfaces if the address is a name: on the host itself, that often resolves to 127.0.1.1.
+    /// Returns the address to listen on. That is all interfaces if the host's address is a name, which on the host
+    /// itself often resolves to 127.0.1.1.
     func listenAddress(port: UInt16) -> SocketAddress {
         SocketAddress(host: hasIPAddress ? address : "::", port: port)
     }
 
-    /// Nil if the file turns the port off.
+    /// Returns the address on which the daemon listens, or nil if the topology file turns the port off.
     func listenAddress(of daemon: Topology.Daemon, _ port: Topology.Daemon.Port) -> SocketAddress? {
         guard daemon.settings[daemon.settingName("listen", port)] != "" else { return nil }
         return daemon.address("listen", port) ?? listenAddress(port: daemon.port(port))
@@ -83,6 +85,6 @@ extension Topology.Host {
 }
 
 extension SocketAddress {
-    /// As people write it in settings.
+    /// The address in the notation of settings files, in which `:PORT` means all interfaces.
     var setting: String { host == "::" ? ":\(port)" : description }
 }

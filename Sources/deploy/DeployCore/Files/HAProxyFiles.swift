@@ -1,7 +1,8 @@
 // An HAProxy instance in front of the routers. docs/reference/network.md explains the health check.
 import KVBase
 
-/// Generates a separate unit and configuration, so another HAProxy on the host is not affected.
+/// Generates the files of the cluster's HAProxy. It has its own unit and configuration, so another HAProxy on the host
+/// is not affected.
 struct HAProxyFiles {
     let topology: Topology
     let host: Topology.Host

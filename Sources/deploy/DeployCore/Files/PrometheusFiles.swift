@@ -1,7 +1,8 @@
 // A Prometheus instance that scrapes all daemons and evaluates the packaged rules.
 import KVBase
 
-/// Generates a separate unit, configuration and data, leaving any other Prometheus alone.
+/// Generates the files of the cluster's Prometheus. It has its own unit, configuration and data, so another Prometheus
+/// on the host is not affected.
 struct PrometheusFiles {
     let topology: Topology
     let host: Topology.Host

@@ -3,7 +3,7 @@ import KVBase
 
 public struct RouterSocket: Equatable, Sendable {
     public static let unit = "kvrouter.socket"
-    /// The file of `systemctl edit`. Under another name, such an edit would override it unnoticed.
+    /// The drop-in that `systemctl edit` writes. Under another name, such an edit would override it unnoticed.
     public static let path = "/etc/systemd/system/kvrouter.socket.d/override.conf"
 
     private(set) var addresses = [SocketAddress(host: "127.0.0.1", port: 6379)]

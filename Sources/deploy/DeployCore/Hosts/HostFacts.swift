@@ -8,12 +8,12 @@ public struct HostFacts: Hashable, Sendable {
     public var system = SystemFacts()
     /// Versions of the fully installed packages among `HostQuery.packages`.
     public var packages: [String: String] = [:]
-    /// By full name, such as `kvnode@db1.service`. Units that systemd does not know are absent.
+    /// The systemd units by full name, such as `kvnode@db1.service`. Units that systemd does not know are absent.
     public var units: [String: UnitFacts] = [:]
     /// By path: the queried files, `/etc/rangekeeper/*.ini`, the drop-ins of the daemons' units, their
     /// credentials, and every file that a deployment wrote. Missing files are absent.
     public var files: [String: FileFacts] = [:]
-    /// By path, one for each of `HostQuery.directories`.
+    /// The facts of each of `HostQuery.directories`, by path.
     public var directories: [String: DirectoryFacts] = [:]
     /// The values that earlier runs stored on the host.
     public var state: [String: String] = [:]
@@ -36,7 +36,8 @@ public struct HostFacts: Hashable, Sendable {
     }
 }
 
-/// Recorded before a unit's files change, so that an interrupted run does not forget to apply them.
+/// An action that a unit still needs. It is recorded before the unit's files change, so that an interrupted run does
+/// not forget to apply them.
 public enum PendingAction: String, CaseIterable, Sendable {
     case reload, restart
 
@@ -79,7 +80,8 @@ public struct HostQuery: Hashable, Sendable {
 }
 
 public enum HostPaths {
-    /// Readable only by root. `files/` has the digests of written files, `state/` the stored values.
+    /// The directory of the deployment's state, readable only by root. `files/` has the digests of written files, and
+    /// `state/` the stored values.
     public static let deployment = "/var/lib/rangekeeper-deploy"
     public static let credentials = "/etc/credstore"
 
@@ -87,13 +89,13 @@ public enum HostPaths {
 }
 
 public struct SystemFacts: Hashable, Sendable {
-    /// Equal for two entries that reach the same machine. Unlike the machine ID, it differs between
-    /// clones of an image, and changes with each boot.
+    /// Identifies the running system, to detect two entries that reach the same machine. Unlike the machine ID, it
+    /// differs between clones of an image, and changes with each boot.
     public var instance = ""
     /// `ID` and `VERSION_ID` of os-release(5).
     public var distribution = ""
     public var release = ""
-    /// As dpkg names it; empty without dpkg.
+    /// The CPU architecture as dpkg names it, or an empty string without dpkg.
     public var architecture = ""
     /// Nil unless systemd is the running init system.
     public var systemdVersion: Int?
@@ -106,7 +108,7 @@ public struct UnitFacts: Hashable, Sendable {
     /// systemd's `ActiveState`: `active`, `activating`, `inactive`, `failed` and others.
     public var activeState: String
     public var isEnabled: Bool
-    /// Changes with each start.
+    /// systemd's `InvocationID`, which changes with each start of the unit.
     public var invocationID = ""
     /// Automatic restarts since the last manual start.
     public var restarts = 0
@@ -136,7 +138,7 @@ public struct FileFacts: Hashable, Sendable {
 
     public static let textBytesMax = 256 << 10
 
-    /// Nil for credentials, and for files larger than `textBytesMax`.
+    /// The file's content, or nil for credentials and for files larger than `textBytesMax`.
     public var text: String?
     public var origin: Origin
     /// SHA-256, in lowercase hexadecimal.
@@ -160,14 +162,14 @@ public struct FileFacts: Hashable, Sendable {
 /// Facts about a directory. If it is missing, the file system is that of its nearest ancestor.
 public struct DirectoryFacts: Hashable, Sendable {
     public var exists: Bool
-    /// Also true if it is missing, or holds only `lost+found`.
+    /// Whether the directory is empty, is missing, or holds only `lost+found`.
     public var isEmpty: Bool
     /// `user:group`; empty if it is missing.
     public var owner: String
     /// The path or one of its ancestors is not a directory.
     public var isObstructed = false
     public var mountPoint = "/"
-    /// Equal for directories on the same file system.
+    /// The device ID, which is equal for directories on the same file system.
     public var device = ""
     public var fileSystem = "ext4"
     public var isReadOnly = false

@@ -29,7 +29,7 @@ public struct ProgressBoard: Sendable {
         hostWidth = hosts.map(\.count).max() ?? 0
     }
 
-    /// Returns the ID for `end`.
+    /// Starts to display a step, and returns the ID to pass to `end`.
     public mutating func begin(_ host: String, _ title: String, isLogged: Bool, now: Instant) -> Int
     {
         lastID += 1
@@ -53,7 +53,7 @@ public struct ProgressBoard: Sendable {
 
     public mutating func record(_ line: String) { unprinted.append(line) }
 
-    /// Nil if nothing has changed since the previous frame.
+    /// Returns the lines to display, or nil if nothing has changed since the previous frame.
     public mutating func nextFrame(now: Instant) -> (finished: [String], live: [String])? {
         var live: [String] = []
         if isTerminal {

@@ -6,7 +6,7 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     public static let packageNames = [
         "rangekeeper-common", "kvcontrollerd", "kvnode", "kvrouter", "kvctl",
     ]
-    /// Host state: the `id` of the installed build, or `installing` while dpkg may be halfway.
+    /// Under this key a host stores the `id` of the installed build, or `installing` while dpkg may be halfway.
     public static let stateKey = "packages"
     public static let installing = "installing"
 
@@ -15,7 +15,7 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     /// Distinguishes builds of one version. Nil for packages from apt or installed by hand.
     public let digest: String?
 
-    /// Nil unless both are safe as part of a file name.
+    /// Returns nil unless the version and the digest are safe as part of a file name.
     public init?(version: String, digest: String? = nil) {
         guard version.first?.isNumber == true, version.utf8.count <= 100,
             (version + (digest ?? "")).allSatisfy({
@@ -67,8 +67,8 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
         release.lexicographicallyPrecedes(other.release)
     }
 
-    /// The highest format version that it is known to read. Nil before 0.3, whose packages restart
-    /// daemons on installation.
+    /// The highest format version that the build is known to read. It is nil before 0.3, whose packages restart daemons
+    /// on installation.
     public var formatVersion: FormatVersion? {
         let releases: [([Int], FormatVersion)] = [
             ([0, 3], .fifth), ([0, 4], .sixth), ([0, 5], .seventh),

@@ -23,7 +23,7 @@ public struct RollbackPoint: Equatable, Sendable {
     }
 }
 
-/// From `kvctl upgrade status`.
+/// The state of the cluster's format version, as `kvctl upgrade status` reports it.
 public struct FormatFacts: Equatable, Sendable {
     public var finalized: UInt8
     /// A later format version is finalized automatically once all running daemons support it.
@@ -62,7 +62,7 @@ public enum VersionChange {
         return RollbackPoint(build: previous, sequence: (recorded?.sequence ?? 0) + 1)
     }
 
-    /// `format` is nil if no controller is active.
+    /// Throws if the hosts cannot safely return to `target`. `format` is nil if no controller is active.
     public static func checkRollback(
         to target: PackageBuild, hosts: [String: HostFacts], format: FormatFacts?,
         allowsDowntime: Bool
@@ -97,7 +97,7 @@ public enum VersionChange {
         )
     }
 
-    /// Oldest first.
+    /// Returns the distinct builds that are installed on the hosts, oldest first.
     public static func installed(_ hosts: [String: HostFacts]) -> [PackageBuild] {
         Set(hosts.values.compactMap(PackageBuild.init(installedOn:))).sorted {
             $0.isOlder(than: $1) || !$1.isOlder(than: $0) && $0.id < $1.id

@@ -14,7 +14,7 @@ public struct HealthSample: Equatable, Sendable {
     }
 }
 
-/// Consecutive samples. Judging each interval separately keeps one stall from deciding the result.
+/// A series of consecutive health samples. Judging each interval separately keeps one stall from deciding the result.
 public struct HealthWindow: Sendable {
     public static let intervalCount = 5
 
@@ -55,19 +55,20 @@ public struct Regression: Equatable, Sendable {
 }
 
 public struct Baseline: Equatable, Sendable {
-    /// Failures of daemons, replicas, backups and certificates. Advice on layout and capacity is left
-    /// out: a new release may report it about a cluster that has not changed.
+    /// The codes of findings about failed daemons, replicas, backups and certificates. Advice on layout and capacity is
+    /// left out, because a new release may report it about a cluster that has not changed.
     private static let failureCodes = [
         "RK007", "RK010", "RK042", "RK003", "RK002", "RK004", "RK020", "RK021", "RK024", "RK026",
         "RK011", "RK012", "RK013", "RK060", "RK062", "RK064", "RK072", "RK073",
     ]
-    /// Fewer requests have no 99th percentile.
+    /// The number of timed requests that a 99th percentile needs.
     private static let timedMin: UInt64 = 100
-    /// 6.4 ms. Below that, cold caches and scheduling alone can multiply the p99.
+    /// The lowest latency limit is this bucket, 6.4 ms. Below that, cold caches and scheduling alone can multiply the
+    /// p99.
     private static let limitBucketMin = 6
 
     private var errorsPerMillion: UInt64
-    /// Nil for an idle cluster.
+    /// The latency bucket of the baseline's p99, or nil if the cluster was idle.
     private var p99Bucket: Int?
     private var codes: [String]
 
@@ -101,12 +102,13 @@ public struct Baseline: Equatable, Sendable {
             + (p99Bucket.map { "p99 \(Self.latency($0))" } ?? "too few to compare latency")
     }
 
-    /// `p99Max` replaces the limit of four times the baseline's p99.
+    /// Returns the signals that are worse in the window than in this baseline. `p99Max` replaces the limit of four
+    /// times the baseline's p99.
     public func regressions(in window: HealthWindow, p99Max: Nanoseconds?) -> [Regression] {
         [health(window), errors(window), latency(window, p99Max), traffic(window)].compactMap { $0 }
     }
 
-    /// Clients that cannot connect cause no errors that a router counts.
+    /// Detects a drop in traffic, because clients that cannot connect cause no errors that a router counts.
     private func traffic(_ window: HealthWindow) -> Regression? {
         guard p99Bucket != nil, window.total.timed == 0 else { return nil }
         return Regression(signal: .traffic, text: "the routers no longer report reads or writes")

@@ -31,7 +31,8 @@ public struct ClusterFacts: Hashable, Sendable {
 
         public init(name: String) { self.name = name }
 
-        /// `state` alone does not tell: it stays `maintenance` while the node is stopped.
+        /// Whether the node is running. `state` alone does not show that, because it stays `maintenance` while the node
+        /// is stopped.
         public var isLive: Bool {
             state != "suspect" && state != "down"
                 && (!isInMaintenance || heartbeatAgeMillis < 2_000)
@@ -55,9 +56,9 @@ public struct ClusterFacts: Hashable, Sendable {
     public struct Group: Hashable, Sendable {
         public var id: UInt32
         public var leader: String?
-        /// Without learners and hinted-handoff replicas, which count towards no quorum.
+        /// The replicas that count towards a quorum, which excludes learners and hinted-handoff replicas.
         public var voters: [Replica]
-        /// It holds quorum tables, and elects no leader.
+        /// Whether the group holds quorum tables, and therefore elects no leader.
         public var isLeaderless = false
         /// The largest read or write quorum of its quorum tables.
         public var tableQuorum = 0

@@ -30,7 +30,7 @@ struct Recovery {
     private var caughtUp: Set<UInt32> = []
     private var healthySince: Instant?
 
-    /// What the daemon still lacks; nil once it has recovered.
+    /// Returns why the daemon does not count as recovered yet, or nil once it does.
     mutating func lack(of target: RolloutTarget, _ seen: RolloutObservation, now: Instant)
         -> String?
     {

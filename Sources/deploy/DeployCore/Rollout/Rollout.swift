@@ -11,7 +11,7 @@ public struct RolloutObservation: Sendable {
     /// The units of the probed host's daemons, by unit name.
     public var units: [String: UnitFacts] = [:]
     public var running: [RolloutTarget] = []
-    /// By node and group; without nodes that did not respond.
+    /// The replicas' log positions, by node name and group ID. Nodes that did not respond are absent.
     public var positions: [String: [UInt32: ReplicaPosition]] = [:]
     /// Nil if the router did not respond.
     public var isRouterReady: Bool?
@@ -49,7 +49,8 @@ public struct Rollout {
     }
 
     private static let pollInterval = Nanoseconds.milliseconds(250)
-    /// After this time a node stops with its remaining leaders, which it transfers on shutdown.
+    /// How long to wait for a node's leaders to move away. The node then stops anyway, and transfers the rest on
+    /// shutdown.
     private static let leadersPatience = Nanoseconds.seconds(60)
     /// With downtime allowed, a passing obstacle such as an election still gets this time to clear.
     private static let downtimePatience = Nanoseconds.seconds(5)
@@ -70,7 +71,7 @@ public struct Rollout {
         var startedAt: Instant
         var recovery = Recovery()
         var window = HealthWindow()
-        /// Signals that were worse in an earlier window of this watch.
+        /// The health signals that were worse than the baseline in an earlier window of this canary watch.
         var suspected: [RolloutStop.Cause] = []
         /// The units at the start of a watch.
         var units: [String: UnitFacts]?
@@ -83,7 +84,7 @@ public struct Rollout {
         current = StepState(startedAt: now)
     }
 
-    /// Nil when the rollout is complete, like `action`.
+    /// The current step, or nil once the rollout is complete.
     public var step: RolloutStep? { steps.first }
 
     public var action: Action? {
@@ -100,7 +101,7 @@ public struct Rollout {
         }
     }
 
-    /// Takes the result of `action`.
+    /// Advances the rollout with the result of `action`.
     public mutating func handle(_ seen: RolloutObservation, now: Instant) throws(RolloutStop) {
         guard let step else { return }
         (delay, detail) = (Self.pollInterval, nil)
@@ -229,14 +230,15 @@ public struct Rollout {
                 "\(unit) exited after its restart; see journalctl -u \(unit)"))
     }
 
-    /// Whether the window is complete.
+    /// Adds a health sample to the current window, and returns whether the window is complete.
     private mutating func sample(_ seen: RolloutObservation) -> Bool {
         current.window.add(seen.health)
         delay = Nanoseconds(plan.request.watch.count / UInt64(HealthWindow.intervalCount))
         return current.window.isComplete
     }
 
-    /// Passes with the first clean window, and stops once a signal has been worse in two.
+    /// Compares a canary host with the baseline. Returns true after the first window without a regression, and throws
+    /// once a signal has been worse in two.
     private mutating func watch(_ host: String, _ seen: RolloutObservation) throws(RolloutStop)
         -> Bool
     {
@@ -266,7 +268,7 @@ public struct Rollout {
         return false
     }
 
-    /// The node's busiest group, unless it already leads one with requests.
+    /// Returns the node's busiest group, or nil if the node already leads a group that has requests.
     private func groupToLead(by node: RolloutTarget, _ cluster: ClusterFacts?) -> UInt32? {
         let busy = (cluster?.groups(on: node.name) ?? []).filter {
             !$0.isLeaderless && $0.requestsPerSecond > 0

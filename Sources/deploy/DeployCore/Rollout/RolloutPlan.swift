@@ -5,7 +5,7 @@ public struct RolloutPlan: Sendable {
     public let stages: [RolloutStage]
     public let installs: [String]
     public let warnings: [String]
-    /// It continues a run that was interrupted or has stopped.
+    /// Whether the plan continues a run that was interrupted or has stopped.
     public let isResumed: Bool
     public private(set) var steps: [RolloutStep] = []
     let survey: RolloutSurvey

@@ -6,7 +6,7 @@ public struct RolloutRequest: Sendable {
     public enum Goal: Sendable {
         /// The daemons with a restart marker.
         case marked
-        /// An empty list selects all.
+        /// Restarts the daemons with these hosts and roles. An empty list selects all.
         case restart(hosts: [String], roles: [DaemonRole])
         case upgrade(PackageBuild)
         case rollback(PackageBuild)
@@ -33,11 +33,13 @@ public struct RolloutRequest: Sendable {
         }
     }
 
-    /// Outlasts the waits before, during and after a restart. If the rollout is abandoned, repair resumes then.
+    /// The duration of a node's maintenance mode, which outlasts the waits before, during and after its restart. If the
+    /// rollout is abandoned, repair resumes after this time.
     public var maintenanceTime: Nanoseconds { max(timeout * 3, .seconds(900)) }
 
     public var isRollback: Bool { if case .rollback = goal { true } else { false } }
 
-    /// The host state of a canary whose watch has not passed. A restart cannot pass an upgrade's.
+    /// The key under which a canary host stores the baseline until its watch has passed. Upgrades and restarts use
+    /// different keys, so that a restart cannot pass the watch of an upgrade.
     var baselineKey: String { build == nil ? Self.restartBaselineKey : Self.upgradeBaselineKey }
 }

@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// Hosts of one failure domain, or the stopped daemons of all.
+/// One stage of a rollout: the restarts on hosts of one failure domain, or those of all stopped daemons.
 public struct RolloutStage: Equatable, Sendable {
-    /// Bounds the leader transfers and the catch-up traffic in flight.
+    /// The most daemons in one batch. It bounds the leader transfers and the catch-up traffic in flight.
     private static let batchMax = 8
 
     public var hosts: [String]
-    /// In order. The daemons of a batch restart at the same time.
+    /// The batches restart in order, and the daemons of one batch at the same time.
     public var batches: [[RolloutTarget]]
     /// The stage has one host, after which the cluster is compared with the baseline.
     public var isCanary = false
@@ -47,7 +47,8 @@ public struct RolloutStage: Equatable, Sendable {
         return stages
     }
 
-    /// Impaired daemons go first, because the cluster may be unable to spare any other.
+    /// Hosts with a higher result restart earlier. Impaired daemons go first, because the cluster may be unable to
+    /// spare any other.
     private static func urgency(of host: Topology.Host, _ survey: RolloutSurvey) -> Int {
         let targets = survey.pending.filter { $0.host == host.name }
         if targets.contains(where: survey.interrupted.contains) { return 3 }
@@ -55,7 +56,7 @@ public struct RolloutStage: Equatable, Sendable {
         return targets.contains(where: survey.isImpaired) ? 1 : 0
     }
 
-    /// Zone by zone, with the active controller last so that it fails over once.
+    /// Orders the hosts zone by zone, with the active controller's last so that it fails over only once.
     private static func orderedHosts(_ survey: RolloutSurvey) -> [Topology.Host] {
         let active = survey.pending.first(where: survey.isActiveController)
             .flatMap { survey.topology.host(named: $0.host) }
@@ -78,7 +79,7 @@ public struct RolloutStage: Equatable, Sendable {
         }.sorted { $0.1 < $1.1 }.map(\.0)
     }
 
-    /// Controllers, nodes, then routers. Only nodes that share no group restart together.
+    /// Orders the daemons as controllers, nodes, then routers. Only nodes that share no group restart together.
     private static func batches(_ targets: [RolloutTarget], _ survey: RolloutSurvey)
         -> [[RolloutTarget]]
     {

@@ -19,7 +19,7 @@ extension Topology {
         hosts.flatMap { host in host.daemons.map { RolloutTarget(host: host.name, daemon: $0) } }
     }
 
-    /// An empty list selects all.
+    /// Returns the daemons with these hosts and roles. An empty list selects all.
     public func rolloutTargets(hosts: [String], roles: [DaemonRole]) -> [RolloutTarget] {
         rolloutTargets.filter {
             (hosts.isEmpty || hosts.contains($0.host)) && (roles.isEmpty || roles.contains($0.role))
@@ -31,11 +31,12 @@ extension Topology.Daemon {
     /// The value of a router's `restartMarker` if its socket unit must restart too.
     public static let socketRestart = "socket"
 
-    /// Host state that is set before the daemon's binary or settings change, until it has restarted.
+    /// A key in the host's stored state, which is set from before the daemon's binary or settings change until it has
+    /// restarted.
     public var restartMarker: String { PendingAction.restart.stateKey(unit) }
 
-    /// Host state that is set from before its restart until it has recovered. It distinguishes a
-    /// rollout's maintenance mode from an operator's.
+    /// A key in the host's stored state, which is set from before the daemon's restart until it has recovered. It
+    /// distinguishes a rollout's maintenance mode from an operator's.
     public var recoveryMarker: String { "recovery.\(unit)" }
 }
 
@@ -47,7 +48,7 @@ public enum RolloutOperation: Equatable, Sendable {
     case checkSettings(RolloutTarget)
     case beginMaintenance(RolloutTarget)
     case endMaintenance(RolloutTarget)
-    /// All at once. Clears their restart markers.
+    /// Restarts the daemons at the same time, and clears their restart markers.
     case restart([RolloutTarget])
     case transferLeader(group: UInt32, to: RolloutTarget)
 }
@@ -63,13 +64,14 @@ public enum RolloutStep: Equatable, Sendable {
     case awaitTolerance([RolloutTarget])
     case awaitLeadersMoved(RolloutTarget)
     case awaitRecovery(RolloutTarget)
-    /// A node that leads no group serves no requests, so its watch would show nothing.
+    /// Gives the canary node a group to lead. Without one it serves no requests, so watching it would show nothing.
     case ensureLeader(RolloutTarget)
     case watch(host: String)
 }
 
 extension RolloutStep {
-    /// For the progress display. Nil for bookkeeping, and for steps that each host reports by itself.
+    /// How the progress display shows the step. It is nil for bookkeeping, and for steps that each host reports by
+    /// itself.
     public var label: (host: String, title: String, isLogged: Bool)? {
         switch self {
         case .measureBaseline: ("cluster", "measuring the baseline", true)

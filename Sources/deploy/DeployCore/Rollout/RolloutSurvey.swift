@@ -16,8 +16,8 @@ struct RolloutSurvey {
     private(set) var interrupted: [RolloutTarget] = []
     /// Canary hosts whose watch has not passed.
     private(set) var unverified: [String] = []
-    /// Host state that a `restart` sets once it has marked all selected daemons. Only a run with the
-    /// same selection skips those that are done.
+    /// The value that a `restart` stores on a host once it has marked all selected daemons. Only a later run with the
+    /// same selection skips the daemons that are done.
     private(set) var selection: (host: String, value: String)?
     private(set) var isResumed = false
 
@@ -62,8 +62,9 @@ struct RolloutSurvey {
         topology.rolloutTargets.count { $0.role == .router && !staysStopped($0) }
     }
 
-    /// A disabled unit was never set up, or was removed: starting a controller could found a second cluster.
-    /// A node that an operator has stopped for maintenance starts only if its host is named.
+    /// Returns whether the rollout must not start a stopped daemon. A disabled unit was never set up, or was removed,
+    /// and starting such a controller could found a second cluster. A node that an operator has stopped for maintenance
+    /// starts only if its host is named.
     private func staysStopped(_ target: RolloutTarget) -> Bool {
         guard hosts[target.host] != nil, !isRunning(target), !interrupted.contains(target) else {
             return false
@@ -75,7 +76,8 @@ struct RolloutSurvey {
         return isInOperatorMaintenance(target, in: cluster)
     }
 
-    /// The hosts with the selection of another `restart`, if this run leaves no daemon marked.
+    /// The hosts on which another `restart` has stored a selection that is obsolete, because this run leaves no daemon
+    /// marked.
     var completedSelections: [String] {
         guard topology.rolloutTargets.filter(isMarked).allSatisfy(pending.contains) else {
             return []
@@ -90,7 +92,7 @@ struct RolloutSurvey {
 
     func isRunning(_ target: RolloutTarget) -> Bool { unit(target)?.isActive == true }
 
-    /// An earlier run may have broken it.
+    /// Returns whether an earlier run restarted the daemon without confirming that it works.
     func isSuspect(_ target: RolloutTarget) -> Bool {
         interrupted.contains(target) || unverified.contains(target.host)
     }

@@ -25,10 +25,10 @@ public enum Tolerance {
     /// Metadata log entries that a healthy standby may have in flight.
     static let controllerLagMax: UInt64 = 16
 
-    /// Nil if `targets` can stop together. `recovering` daemons count as healthy.
+    /// Returns why `targets` cannot stop together, or nil if they can. `recovering` daemons count as healthy.
     ///
-    /// A sole router may restart, because its socket queues connections. So may one of fewer than three
-    /// controllers, because nodes and routers serve without them.
+    /// A sole router may restart, because its socket queues connections. So may one of fewer than three controllers,
+    /// because nodes and routers serve without them.
     public static func obstacle(
         toStopping targets: [RolloutTarget], in cluster: ClusterFacts?, routerCount: Int,
         recovering: [RolloutTarget] = []

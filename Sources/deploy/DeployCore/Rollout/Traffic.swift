@@ -4,16 +4,17 @@ import KVBase
 
 /// Counters of one router, or their increase over an interval.
 public struct Traffic: Equatable, Sendable {
-    /// The upper bounds double from 0.1 ms; the last bucket has none.
+    /// The number of latency buckets. Their upper bounds double from 0.1 ms, and the last has none.
     public static let bucketCount = 18
-    /// `invalid` and `condition` are caused by the client.
+    /// The request results that count as errors. `invalid` and `condition` do not, because the client causes them.
     private static let errorResults: Set<Substring> = [
         "unknown", "unavailable", "overloaded", "failed",
     ]
 
     public var requests: UInt64 = 0
     public var errors: UInt64 = 0
-    /// Cumulative. Only gets, puts and deletes: the duration of other requests depends on their size.
+    /// The cumulative latency histogram of gets, puts and deletes. Other requests are left out, because their duration
+    /// depends on their size.
     public var buckets = [UInt64](repeating: 0, count: bucketCount)
 
     public init() {}

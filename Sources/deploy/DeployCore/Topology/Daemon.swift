@@ -1,11 +1,11 @@
 // One daemon of a topology, and the names and paths that the packages give it.
 import KVBase
 
-/// In starting order. The raw value is the `--role` of `kvctl join-token create`.
+/// The kinds of daemons, in starting order. The raw value is the `--role` of `kvctl join-token create`.
 public enum DaemonRole: String, CaseIterable, Sendable {
     case controller, node, router
 
-    /// Also the name of its package and of its Prometheus job.
+    /// The name of the daemon's executable, which is also that of its package and of its Prometheus job.
     public var program: String {
         switch self {
         case .controller: "kvcontrollerd"
@@ -55,7 +55,7 @@ extension Topology {
         /// The directory that systemd creates for the unit.
         public var stateDirectory: String { "/var/lib/rangekeeper/\(instance)" }
 
-        /// Holds its key and certificate; the value for `kvctl --identity`.
+        /// The directory with the daemon's key and certificate, as `kvctl --identity` takes it.
         public var identityDirectory: String {
             setting("security.dir") ?? "\(disks.first ?? stateDirectory)/security"
         }

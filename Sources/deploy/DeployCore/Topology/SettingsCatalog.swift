@@ -55,7 +55,7 @@ public enum SettingsCatalog {
 }
 
 extension Setting {
-    /// An invalid value stays as it is.
+    /// Returns the canonical spelling of a value. An invalid value is returned unchanged.
     func canonical(_ text: String) -> String {
         (try? SettingValue.parse(text, as: kind))?.written(as: kind) ?? text
     }

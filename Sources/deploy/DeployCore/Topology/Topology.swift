@@ -4,7 +4,7 @@ import KVBase
 public struct Topology: Equatable, Sendable {
     public var name: String
     public var packages: PackageSource
-    /// The first user. Nil: the operator's login name.
+    /// The name of the first user, or nil for the operator's login name.
     public var admin: String?
     /// Sorted by name, so that the order in the file has no effect.
     public var hosts: [Host]
@@ -70,10 +70,11 @@ public struct Topology: Equatable, Sendable {
     public struct Backup: Equatable, Sendable {
         /// An `s3://` URL, or a directory that all hosts share.
         public var destination: String
-        /// Nil leaves the hosts' credential files as they are, and so does a nil `key`.
+        /// The source of the backup's credentials. If it or `key` is nil, the corresponding file on the hosts stays as
+        /// it is.
         public var credentials: SecretSource?
         public var key: SecretSource?
-        /// See `chooseBackupSettings`.
+        /// Whether the daemons get the separate backup settings of release 0.3; see `chooseBackupSettings`.
         var usesSeparateSettings = false
 
         public init(destination: String, credentials: SecretSource? = nil, key: SecretSource? = nil)
@@ -93,7 +94,7 @@ public struct Topology: Equatable, Sendable {
         public var host: String
         public var port: UInt16
         public var alertmanagers: [SocketAddress] = []
-        /// Becomes the `admin.token` of all daemons.
+        /// The source of the secret that becomes the `admin.token` of all daemons.
         public var token: SecretSource?
 
         public init(host: String, port: UInt16 = defaultPort) {

@@ -8,7 +8,7 @@ struct ApplySurvey {
     /// The topology, with the backup settings that the cluster's version understands.
     private(set) var topology: Topology
     private(set) var observed: ApplyObservation
-    /// Also reaches the controllers that were removed from the file.
+    /// The calls to the cluster, which also reach controllers that were removed from the topology file.
     private(set) var calls: ClusterCalls
     private let fleet: Fleet
 

@@ -66,7 +66,7 @@ struct ClusterActions {
         }
     }
 
-    /// Returns the cluster's ID.
+    /// Waits until the daemons are connected to the active controller, and returns the cluster's ID.
     private func awaitConnection(of daemons: [Topology.Daemon]) throws(DeployError) -> String? {
         var id: String?
         var absent = topology.daemons(.controller).map(\.daemon)
@@ -91,7 +91,7 @@ struct ClusterActions {
         return id
     }
 
-    /// A daemon reports in its status line why it cannot join.
+    /// Returns the daemon's systemd status line, in which it reports why it cannot join.
     private func status(of daemon: Topology.Daemon) -> String? {
         guard let host = topology.hosts.first(where: { $0.daemons.contains(daemon) }),
             let text = try? fleet.session(host.name).require(

@@ -4,7 +4,7 @@ import AdminAPI
 import DeployCore
 import KVBase
 
-/// One observation, and the plan that follows from it.
+/// One run of `kvctl cluster apply`: it observes the hosts and the cluster, plans the changes, and carries them out.
 public struct ClusterApply {
     /// Everything that is read on the operator's machine.
     public struct Request: Sendable {
@@ -31,7 +31,7 @@ public struct ClusterApply {
         plan = ApplyPlanner.plan(survey.topology, survey.observed, request.options)
     }
 
-    /// As observed before the plan.
+    /// The cluster's configuration as it was observed before planning.
     public var cluster: ClusterConfiguration? { survey.observed.cluster }
 
     /// Checks what the planner cannot. Nil if the plan puts nothing new on a host.

@@ -6,10 +6,11 @@ import KVBase
 import OperatorClient
 import Threads
 
-/// Long operations are polled: a command that waited on a host would hold that host's lock after
-/// the operator has interrupted the run.
+/// Adds members to a cluster and removes them. Long operations are polled, because a command that waited on a host
+/// would hold that host's lock after the operator has interrupted the run.
 struct Membership {
-    /// Outlasts an election, the detection of a stopped daemon, and a new cluster's format upgrade.
+    /// How long a failing call is repeated. It outlasts an election, the detection of a stopped daemon, and a format
+    /// upgrade.
     private static let patience = Nanoseconds.seconds(30)
     private static let drainTime = Nanoseconds.seconds(86_400)
     private static let defaultWeight = 10
@@ -201,7 +202,7 @@ extension Membership: DecommissionClient {
         try progress.wait(atMost: Self.drainTime) { () throws(DeployError) in try step()?.text }
     }
 
-    /// The step of the plan already says what is happening.
+    /// Progress messages are dropped, because the step of the plan already says what is happening.
     func log(_ message: String) {}
     func warn(_ message: String) { progress.record(message) }
 }

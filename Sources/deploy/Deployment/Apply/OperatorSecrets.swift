@@ -9,7 +9,7 @@ struct OperatorSecrets: Sendable {
 
     private var secrets: [(source: Topology.SecretSource, content: Bytes)] = []
 
-    /// Reads each source once, since it may be a pipe.
+    /// Reads the secrets that the topology refers to. Each source is read once, since it may be a pipe.
     init(_ topology: Topology) throws(DeployError) {
         for source in topology.hosts.flatMap({ topology.desired($0).secrets }).map(\.source)
         where self[source].isEmpty {

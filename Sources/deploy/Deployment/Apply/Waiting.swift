@@ -6,8 +6,8 @@ import KVBase
 import Threads
 
 extension HostProgress {
-    /// `obstacle` returns nil when the wait is over, and otherwise what to display. Errors that an
-    /// election explains count as obstacles.
+    /// Polls `obstacle` until it returns nil, and displays its text meanwhile. Errors that an election explains count
+    /// as obstacles.
     func wait(atMost limit: Nanoseconds, _ obstacle: () throws(DeployError) -> String?)
         throws(DeployError)
     {

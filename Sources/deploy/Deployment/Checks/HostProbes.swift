@@ -11,7 +11,7 @@ struct HostProbes {
 
     let session: HostSession
 
-    /// The most precise of three readings.
+    /// Reads the host's clock three times, and returns the most precise reading.
     func clock() throws(DeployError) -> ClockReading {
         var best = try readClock()
         for reading in [try readClock(), try readClock()]
@@ -34,7 +34,7 @@ struct HostProbes {
         return ClockReading(microseconds: time, sent: sent, received: .monotonic)
     }
 
-    /// Writes to an unlinked file in `directory`, or in its nearest existing ancestor. The file is
+    /// Measures synchronous writes to an unlinked file in `directory`, or in its nearest existing ancestor. The file is
     /// created and opened in one step, because the service user could replace it with a link in between.
     func sync(in directory: String) throws(DeployError) -> SyncProbe {
         let result = try session.run(

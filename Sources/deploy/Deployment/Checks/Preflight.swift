@@ -13,7 +13,8 @@ public struct Preflight {
         self.fleet = fleet
     }
 
-    /// `facts`: those that the caller has gathered already, with at least `HostQuery(topology, host)`.
+    /// Checks all hosts against the topology. `facts` avoids gathering them again, and must cover `HostQuery(topology,
+    /// host)`.
     public static func run(_ topology: Topology, _ fleet: Fleet, facts: [String: HostFacts]? = nil)
         -> CheckReport
     {

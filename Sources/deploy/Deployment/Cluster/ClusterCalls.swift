@@ -29,7 +29,8 @@ public final class ClusterCalls: Sendable {
             return DeployError(kinds[status] ?? .failed, message)
         }
 
-        /// Other results may come from a broken kvctl, a missing certificate or a partitioned host.
+        /// Whether the cluster produced this result. Any other may come from a broken kvctl, a missing certificate or a
+        /// partitioned host.
         fileprivate var isFromCluster: Bool {
             status == 0 || status == 7 || !text.isEmpty && status <= 5
         }
@@ -37,7 +38,7 @@ public final class ClusterCalls: Sendable {
 
     private let fleet: Fleet
     private let addresses: String
-    /// The host that responded last comes first.
+    /// The controllers' hosts, beginning with the one that responded last.
     private let hosts: Mutex<[Topology.Host]>
 
     /// `formerControllers`: the addresses of members that the topology no longer lists.
@@ -107,7 +108,8 @@ public final class ClusterCalls: Sendable {
         }
     }
 
-    /// A controller has no certificate while the cluster is open.
+    /// Returns the script that runs kvctl with the controller's certificate, which exists only if the cluster requires
+    /// authentication.
     private func script(_ words: [String], on host: Topology.Host) -> Script {
         """
         unset "${!KVCTL_@}"

@@ -38,7 +38,7 @@ extension ClusterCalls {
             }, findings: findings.map { Dictionary($0) { first, _ in first } })
     }
 
-    /// By group. Nil if the node does not respond.
+    /// Returns the log positions of a node's replicas by group ID, or nil if the node does not respond.
     func positions(at address: String) -> [UInt32: ReplicaPosition]? {
         guard let reply = page("/debug/groups", at: address), reply.status == 0 else { return nil }
         var positions: [UInt32: ReplicaPosition] = [:]
@@ -52,7 +52,7 @@ extension ClusterCalls {
         return positions
     }
 
-    /// Nil if the daemon does not respond.
+    /// Returns whether the daemon reports itself as ready, or nil if it does not respond.
     func isReady(at address: String) -> Bool? {
         page("/readyz", at: address).flatMap { $0.status == 0 ? true : $0.json["ready"].bool }
     }

@@ -16,7 +16,7 @@ struct DeploymentLock: Sendable {
         case abandoned = 11
     }
 
-    /// Enough for a package installation to finish.
+    /// How long to wait for an abandoned lock. It is enough for a package installation to finish.
     private static let abandonedWaitMax = Nanoseconds.seconds(900)
 
     private let runID = hex(SecureRandom.number())
@@ -34,8 +34,8 @@ struct DeploymentLock: Sendable {
         self.progress = progress
     }
 
-    /// `sessions` are sorted, so that one of two simultaneous commands wins. A host whose connection is
-    /// lost is skipped: no script can run there any more.
+    /// Locks each host. `sessions` must be sorted, so that one of two simultaneous commands wins. A host whose
+    /// connection is lost is skipped, because no script can run there any more.
     func acquire(on sessions: [HostSession]) throws(DeployError) {
         for session in sessions {
             do {
@@ -66,8 +66,8 @@ struct DeploymentLock: Sendable {
         }
     }
 
-    /// Waits briefly, because a host learns of a killed kvctl with a delay. A run that finds its own ID
-    /// has two entries for this machine, which the checks report.
+    /// The script that tries to lock one host. It waits briefly, because a host learns of a killed kvctl with a delay.
+    /// A run that finds its own ID has two entries for this machine, which the checks report.
     private var attempt: Script {
         """
         if ! flock -w 3 9; then

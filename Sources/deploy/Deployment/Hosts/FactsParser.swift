@@ -67,7 +67,7 @@ struct FactsParser {
         return true
     }
 
-    /// `-` stands for content that was withheld.
+    /// Decodes a file's content, or returns nil for `-`, which stands for content that the host withheld.
     private static func text(_ base64: String) -> String? {
         guard base64 != "-" else { return nil }
         return Base64.decode(Bytes(base64.utf8)).map { String(decoding: $0, as: UTF8.self) }
@@ -106,7 +106,7 @@ struct FactsParser {
         return directory
     }
 
-    /// `0100007F:18EB`, as in `/proc/net/tcp`: little-endian 32-bit words, and the port.
+    /// Parses an address of `/proc/net/tcp`, such as `0100007F:18EB`: little-endian 32-bit words, and the port.
     private static func address(_ text: String) -> SocketAddress? {
         let parts = text.lowercased().split(separator: ":")
         guard parts.count == 2, let port = UInt16(parts[1], radix: 16),

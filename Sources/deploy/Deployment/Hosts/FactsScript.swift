@@ -4,7 +4,7 @@ import DeployCore
 import KVBase
 
 extension HostSession {
-    /// Takes one round trip.
+    /// Gathers the facts of the host in one round trip.
     public func facts(_ query: HostQuery = HostQuery()) throws(DeployError) -> HostFacts {
         try observe(FactsScript.script(query))
     }
@@ -32,7 +32,7 @@ private enum FactsScript {
         ])
     }
 
-    /// Comes first: the other parts use `emit` and `$systemd`.
+    /// This part of the script must come first, because the others use its `emit` and `$systemd`.
     static let system: Script = #"""
         shopt -s nullglob
         emit() { printf '%s\0' "$#" "$@"; }
@@ -138,7 +138,7 @@ private enum FactsScript {
         """#
     }
 
-    /// Reads `/proc`, since minimal systems lack `ss`. State 0A is LISTEN.
+    /// Lists the listening TCP sockets (state 0A) from `/proc`, since minimal systems lack `ss`.
     private static let listeners: Script = #"""
         sockets=(-false)
         while read -r _ address _ _ _ _ _ _ _ inode _; do

@@ -10,7 +10,7 @@ public final class Fleet: Sendable {
     private final class Sessions: Sendable {
         let byName = Mutex<[String: Result<HostSession, DeployError>]>([:])
 
-        /// Sorted by name.
+        /// The open sessions, sorted by host name.
         var open: [HostSession] {
             byName.withLock { $0 }.values.compactMap { try? $0.get() }.filter(\.isConnected)
                 .sorted { $0.name < $1.name }
@@ -52,7 +52,8 @@ public final class Fleet: Sendable {
         }
     }
 
-    /// Also throws once the lock has lost its majority, which another operator may then acquire.
+    /// Returns the host's session. Throws if the host is unreachable, or if the deployment lock has lost its majority,
+    /// which another operator may then acquire.
     public func session(_ name: String) throws(DeployError) -> HostSession {
         try requireLockQuorum()
         guard let result = sessions.byName.withLock({ $0[name] }) else {

@@ -28,7 +28,7 @@ extension HostSession {
         }
         """
 
-    /// The form of `FileFacts.digest`.
+    /// Returns the SHA-256 of the content in the form of `FileFacts.digest`.
     public static func digest(_ content: Bytes) -> String { HexText.encode(SHA256.digest(content)) }
 
     /// Creates missing parent directories. Both the old and the new digest are on record while the file

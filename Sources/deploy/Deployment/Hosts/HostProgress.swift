@@ -5,8 +5,8 @@ import KVBase
 import Synchronization
 import Threads
 
-/// A terminal gets one live line per running step, below the finished ones. A log gets a line when a
-/// step ends, and periodically during a slow one. Nothing is live between steps, so callers may
+/// Displays the progress of steps on hosts. A terminal gets one live line per running step, below the finished ones. A
+/// log gets a line when a step ends, and periodically during a slow one. Nothing is live between steps, so callers may
 /// print and prompt then.
 public final class HostProgress: Sendable {
     /// Prints `finished` permanently, and replaces the previous live lines with `live`.

@@ -16,8 +16,8 @@ public enum UnitAction: String, Sendable {
 }
 
 extension HostSession {
-    /// Waits for the job. An error quotes what the units logged meanwhile. The default timeout allows for
-    /// a node that replays a long log.
+    /// Runs `systemctl` and waits for its job. An error quotes what the units logged meanwhile. The default timeout
+    /// allows for a node that replays a long log.
     public func systemctl(
         _ action: UnitAction, _ units: [String], timeout: Nanoseconds = .seconds(600)
     ) throws(DeployError) {
@@ -51,7 +51,8 @@ extension HostSession {
             """, timeout: timeout)
     }
 
-    /// `systemctl` clears the marker in the same script that makes it obsolete.
+    /// Records on the host that the unit needs this action. `systemctl` clears the marker in the same script that
+    /// performs the action.
     public func markPending(_ action: PendingAction, _ unit: String) throws(DeployError) {
         try setState(action.stateKey(unit), "pending")
     }

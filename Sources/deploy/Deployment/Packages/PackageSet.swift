@@ -4,7 +4,7 @@ import DeployCore
 
 public struct PackageSet: Sendable {
     public let build: PackageBuild
-    /// Nil if the hosts have kept the files, or get them from apt.
+    /// The local directory of packages, or nil if the hosts have kept the files or get them from apt.
     private let directory: PackageDirectory?
 
     public init(_ source: Topology.PackageSource) throws(DeployError) {
@@ -31,7 +31,8 @@ public struct PackageSet: Sendable {
         for name in names { _ = try directory?.file(name, architecture: architecture) }
     }
 
-    /// Keeps edited settings, and restarts nothing. Packages that are not Rangekeeper's come from apt.
+    /// Installs the packages, but keeps edited settings and restarts nothing. Packages that are not Rangekeeper's come
+    /// from apt.
     public func install(_ names: [String], on session: HostSession, progress: HostProgress)
         throws(DeployError)
     {

@@ -3,7 +3,7 @@
 import DeployCore
 
 public struct PackageChange: Sendable {
-    /// Host state: the hold on finalization is a rollback's, and not an operator's.
+    /// This key in a host's stored state marks that a rollback, and not an operator, has set `upgrade.hold`.
     private static let holdKey = "hold"
 
     public let goal: RolloutRequest.Goal
@@ -20,7 +20,7 @@ public struct PackageChange: Sendable {
         rollbackPoint = try VersionChange.checkUpgrade(to: packages.build, hosts: hosts)
     }
 
-    /// Without `source`, to the build before the latest upgrade.
+    /// Prepares a rollback to `source` or, without one, to the build before the latest upgrade.
     public init(
         rollbackTo source: Topology.PackageSource?, hosts: [String: HostFacts], calls: ClusterCalls,
         allowsDowntime: Bool
@@ -74,7 +74,7 @@ public struct PackageChange: Sendable {
         if let rollbackPoint, !plan.installs.isEmpty { try keep(rollbackPoint, topology, fleet) }
     }
 
-    /// Call once all daemons run the requested version.
+    /// Ends the hold on finalization that a rollback has set. Call it once all daemons run the requested version.
     public static func releaseHold(
         _ hosts: [String: HostFacts], _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
@@ -85,7 +85,8 @@ public struct PackageChange: Sendable {
         }
     }
 
-    /// If an interrupted rollback were overtaken by finalization, the installed programs could not start.
+    /// Holds back the finalization of the format version. If that overtook an interrupted rollback, the installed
+    /// programs could not start.
     private func preventFinalization(
         _ request: RolloutRequest, _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
@@ -102,7 +103,8 @@ public struct PackageChange: Sendable {
         )
     }
 
-    /// Hosts that were installed by hand have no package files, unless apt still offers them.
+    /// Records the rollback point on each host and keeps its package files. Hosts that were installed by hand have no
+    /// such files, unless apt still offers them.
     private func keep(_ point: RollbackPoint, _ topology: Topology, _ fleet: Fleet)
         throws(DeployError)
     {

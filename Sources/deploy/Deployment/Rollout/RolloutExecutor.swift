@@ -6,7 +6,8 @@ import KVBase
 import Threads
 
 public struct RolloutExecutor: Sendable {
-    /// A refusal must outlast an election or a burst of writes.
+    /// How long a refusal of the rollout must persist to count, so that an election or a burst of writes does not cause
+    /// one.
     private static let admissionTime = Nanoseconds.seconds(8)
 
     private let topology: Topology
@@ -48,7 +49,7 @@ public struct RolloutExecutor: Sendable {
         }
     }
 
-    /// Nil if the rollout has completed.
+    /// Runs the rollout. Returns why it stopped early, or nil if it completed.
     public func run(_ plan: RolloutPlan, hosts: [String: HostFacts]) -> RolloutStop? {
         let actions = RolloutActions(
             topology: topology, fleet: fleet, calls: calls, request: plan.request, hosts: hosts)

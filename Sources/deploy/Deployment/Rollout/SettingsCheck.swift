@@ -4,7 +4,7 @@ import DeployCore
 import KVBase
 
 extension HostSession {
-    /// `EX_CONFIG`.
+    /// The exit code with which a daemon rejects its settings (`EX_CONFIG`).
     private static let invalidSettings = 78
 
     func checkSettings(of daemon: Topology.Daemon) throws(DeployError) {
@@ -29,8 +29,8 @@ extension HostSession {
             input: input)
     }
 
-    /// Uses the program in a stored package. That may be unable to run before it is installed, so only a
-    /// rejection of the settings is an error.
+    /// Validates the installed settings with the program in a stored package. That program may be unable to run before
+    /// it is installed, so only a rejection of the settings is an error.
     func checkSettings(of daemon: Topology.Daemon, against build: PackageBuild) throws(DeployError)
     {
         let result = try run(

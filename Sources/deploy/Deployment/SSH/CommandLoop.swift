@@ -10,7 +10,7 @@ enum CommandLoop {
     static let inputBytesMax = 16 << 20
     static let outputBytesMax = 64 << 20
     static let errorBytesMax = 16 << 10
-    /// Between SIGTERM and SIGKILL for a script that has timed out.
+    /// The time between SIGTERM and SIGKILL for a script that has timed out.
     static let killSeconds: UInt64 = 5
 
     /// Ends the processes listed in `$RK_SESSION/background`, and waits up to 5 s for each.

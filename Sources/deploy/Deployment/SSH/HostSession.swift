@@ -31,7 +31,7 @@ public struct CommandResult: Sendable {
 /// A root session on one host, which runs calls one after another. A lost session is never
 /// reopened, because its lock is gone.
 public final class HostSession: Sendable {
-    /// Allowed for sending a request, and again for receiving its response.
+    /// The time allowed for sending a request, and again for receiving its response.
     private static let transferTime = Nanoseconds.seconds(90)
 
     public let name: String
@@ -96,7 +96,8 @@ public final class HostSession: Sendable {
         return result
     }
 
-    /// Skipped while a script runs: the host does not expect one then.
+    /// Keeps the session from expiring. It does nothing while a script runs, because the host expects no heartbeat
+    /// then.
     func sendHeartbeat() {
         process.withLockIfAvailable { process in
             do throws(SSHProcess.Interruption) {
@@ -112,7 +113,7 @@ public final class HostSession: Sendable {
         process.withLock { _ = end($0, after: .closed) }
     }
 
-    /// Nil if the script timed out.
+    /// Reads the result of a script from the host, or returns nil if the script timed out.
     private static func response(
         from process: SSHProcess, by deadline: Instant
     ) throws(SSHProcess.Interruption) -> CommandResult? {

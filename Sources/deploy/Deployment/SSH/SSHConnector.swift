@@ -7,7 +7,7 @@ import Threads
 struct SSHConnector: Sendable {
     private let options: SSHOptions
     private let progress: HostProgress
-    /// Tried first on the next host, so that a shared password is typed once.
+    /// The last sudo password that worked. It is tried first on the next host, so that a shared password is typed once.
     private var acceptedPassword: Bytes?
 
     init(options: SSHOptions, progress: HostProgress) {

@@ -49,7 +49,8 @@ struct SSHLogin: Sendable {
 
     var needsPassword: Bool { privilege == .password }
 
-    /// Makes exactly one attempt, because repeated failures can lock the account.
+    /// Returns whether sudo accepts the password. It makes exactly one attempt, because repeated failures can lock the
+    /// account.
     func accepts(_ password: Bytes) throws(DeployError) -> Bool {
         guard !password.contains(UInt8(ascii: "\n")) else { return false }
         process.takeDiagnostics()
@@ -59,7 +60,7 @@ struct SSHLogin: Sendable {
         return try exchange(Self.line(test) + password + Self.line(""), or: .unreachable) == "0"
     }
 
-    /// `password`: one that `accepts` has verified.
+    /// Starts the root session. A `password` must have been verified by `accepts`.
     func becomeRoot(password: Bytes?) throws(DeployError) -> HostSession {
         // Discards the password if sudo did not read it, so that it never runs as a command.
         let shell: Script = """

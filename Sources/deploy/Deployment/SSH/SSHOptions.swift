@@ -5,7 +5,7 @@ import KVBase
 
 public struct SSHTarget: Hashable, Sendable {
     public var name: String
-    /// As ssh takes it: `[user@]host`, an alias, or `ssh://user@host:port`.
+    /// The destination argument of `ssh`: `[user@]host`, an alias, or `ssh://user@host:port`.
     public var destination: String
 
     public init(name: String, destination: String) {

@@ -121,7 +121,8 @@ final class SSHProcess: @unchecked Sendable {
         return max(result, 0)
     }
 
-    /// Never waits for the end of the stream, which a ControlPersist master may keep open.
+    /// Reads what is available on standard error. It never waits for the end of the stream, which a ControlPersist
+    /// master may keep open.
     private func readErrors() {
         let count = Glibc.read(child.errors, &buffer, buffer.count)
         if count == 0 { areErrorsOpen = false }
