@@ -66,7 +66,8 @@ import Testing
     private let leaving = OperationRequest.decommission(nodes: ["node-1", "node-2", "node-4"])
 
     @Test func survivesAFailoverAtEveryStore() {
-        EveryMoment.crashController(storesMin: 10, in: { cluster() }) { simulation in
+        let make = { cluster() }
+        EveryMoment.crashController(storesMin: 10, in: make) { simulation in
             simulation.operate(1, leaving)
             settle(simulation)
         } checkModel: {
