@@ -105,6 +105,7 @@ function details(operation, address) {
         ...optional('Duration', elapsed(operation), duration),
         ...optional('Part of', operation.parent, (parent) => operationLink(address, parent)),
         ...tablesOf(operation).map((table) => ['Table', tableLink(address, table)]),
+        ...(operation.nodes ?? []).map((node) => ['Node', nodeLink(address, node)]),
         ...optional('Split key', work?.cut, (key) => h('code', {}, name(key))),
         ...optional(work?.target ? 'Source group' : 'Group', work?.source ?? operation.group, groupLink),
         ...optional('Target group', work?.target, groupLink),
