@@ -12,7 +12,7 @@ final class BlockingSocket {
     /// This is nil if the connection does not use TLS.
     private var session: TLSSession?
     /// Plaintext that arrived together with the end of the TLS handshake.
-    private var early: Bytes = []
+    private var earlyData: Bytes = []
 
     /// Connects to `host:port` (`[v6]:port` for IPv6 literals), and completes a TLS handshake if `security` is given.
     /// If `checksHost` is true, the peer's certificate must name the host.
@@ -68,13 +68,13 @@ final class BlockingSocket {
 
     /// Appends what has arrived to `buffer`, at least one byte; false at the end of the stream.
     func receive(into buffer: inout Bytes, deadline: Deadline) throws(ClientError) -> Bool {
-        guard let session else { return try take(into: &buffer, deadline: deadline) }
+        guard let session else { return try read(into: &buffer, deadline: deadline) }
         let old = buffer.count
-        buffer += early
-        early = []
+        buffer += earlyData
+        earlyData = []
         while buffer.count == old {
             if session.hasPeerEnded { return false }
-            try take(session, into: &buffer, deadline: deadline)
+            try readRecords(session, into: &buffer, deadline: deadline)
         }
         return true
     }
@@ -89,16 +89,18 @@ final class BlockingSocket {
     private func begin(_ session: TLSSession, deadline: Deadline) throws(ClientError) {
         do throws(DatabaseError) { try session.begin() } catch { throw refused(error) }
         try transmit(session.output(), deadline: deadline)
-        while !session.isEstablished { try take(session, into: &early, deadline: deadline) }
+        while !session.isEstablished {
+            try readRecords(session, into: &earlyData, deadline: deadline)
+        }
         self.session = session
     }
 
     /// Reads from the socket once, appends the decrypted bytes to `plain`, and sends any TLS records that are due.
-    private func take(
+    private func readRecords(
         _ session: TLSSession, into plain: inout Bytes, deadline: Deadline
     ) throws(ClientError) {
         var received: Bytes = []
-        guard try take(into: &received, deadline: deadline) else {
+        guard try read(into: &received, deadline: deadline) else {
             throw ClientError(
                 .unreachable,
                 session.isEstablished
@@ -129,7 +131,7 @@ final class BlockingSocket {
             "TLS with \(address) failed: \(error.message)")
     }
 
-    // MARK: Bytes as they are
+    // MARK: Unencrypted I/O
 
     private func transmit(_ bytes: Bytes, deadline: Deadline) throws(ClientError) {
         var sent = 0
@@ -148,16 +150,16 @@ final class BlockingSocket {
         }
     }
 
-    private func take(into buffer: inout Bytes, deadline: Deadline) throws(ClientError) -> Bool {
+    private func read(into buffer: inout Bytes, deadline: Deadline) throws(ClientError) -> Bool {
         while true {
             let old = buffer.count
-            let room = 64 << 10
-            buffer.append(contentsOf: repeatElement(0, count: room))
+            let capacity = 64 << 10
+            buffer.append(contentsOf: repeatElement(0, count: capacity))
             let count = buffer.withUnsafeMutableBytes {
-                recv(descriptor, $0.baseAddress! + old, room, 0)
+                recv(descriptor, $0.baseAddress! + old, capacity, 0)
             }
             let error = errno
-            buffer.removeLast(room - max(0, count))
+            buffer.removeLast(capacity - max(0, count))
             if count > 0 { return true }
             if count == 0 { return false }
             if error == EAGAIN {

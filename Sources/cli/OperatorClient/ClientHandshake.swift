@@ -15,7 +15,7 @@ public enum ClientHandshake {
         var writer = ByteWriter()
         Hello(role: role, cluster: 0, name: caller).append(to: &writer)
         try socket.send(writer.take(), deadline: deadline)
-        let (kind, formatVersions, body) = try readWhole(socket, &received, deadline)
+        let (kind, formatVersions, body) = try readFrameWithVersions(socket, &received, deadline)
         guard kind == .hello else {
             throw ClientError(
                 .malformed,
@@ -54,12 +54,12 @@ public enum ClientHandshake {
     static func readFrame(
         _ socket: BlockingSocket, _ received: inout Bytes, _ deadline: Deadline
     ) throws(ClientError) -> (FrameKind, Bytes) {
-        let (kind, _, body) = try readWhole(socket, &received, deadline)
+        let (kind, _, body) = try readFrameWithVersions(socket, &received, deadline)
         return (kind, body)
     }
 
     /// Reads one frame, and also returns the format versions that its header announces.
-    private static func readWhole(
+    private static func readFrameWithVersions(
         _ socket: BlockingSocket, _ received: inout Bytes, _ deadline: Deadline
     ) throws(ClientError) -> (FrameKind, FormatVersionRange?, Bytes) {
         while true {

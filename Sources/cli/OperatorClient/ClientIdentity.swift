@@ -1,5 +1,3 @@
-// Who a tool is to a cluster that wants to know.
-
 import Cryptography
 import Glibc
 import KVBase
@@ -19,7 +17,7 @@ public struct ClientIdentity: Sendable {
     private let key: PrivateKey
 
     /// The identity of a client that has the CA root secret but no certificate.
-    private static let ofSeal = Identity(.controller, "seal")
+    private static let rootSecretIdentity = Identity(.controller, "seal")
 
     /// Throws `.notFound` if the files cannot be read, and `.answered(.unauthenticated)` if they hold no valid
     /// certificate.
@@ -41,11 +39,13 @@ public struct ClientIdentity: Sendable {
         do throws(DatabaseError) {
             let now = Int64(time(nil))
             let key = content.key ?? PrivateKey()
-            let identity = content.chain.first?.identity ?? Self.ofSeal
+            let identity = content.chain.first?.identity ?? Self.rootSecretIdentity
             var chain = content.chain
             if chain.first?.identity == nil || chain.first?.validity.contains(now) != true {
                 guard let signed = Self.sign(identity, key, content, at: now) else {
-                    throw DatabaseError(.unauthenticated, Self.lack(of: content, location, at: now))
+                    throw DatabaseError(
+                        .unauthenticated,
+                        Self.describeMissingCertificate(of: content, location, at: now))
                 }
                 chain = signed
             }
@@ -63,7 +63,7 @@ public struct ClientIdentity: Sendable {
         }
     }
 
-    private static func lack(
+    private static func describeMissingCertificate(
         of content: SecurityDirectory.Content, _ location: String, at now: Int64
     ) -> String {
         if let own = content.chain.first, own.identity != nil {

@@ -1,5 +1,3 @@
-// Asking the control plane, whichever controller answers.
-
 import AdminAPI
 import Glibc
 import KVBase
@@ -26,7 +24,7 @@ public final class ControllerClient {
     public func call(
         _ verb: String, _ arguments: JSONValue = [:], deadline: Deadline
     ) throws(ClientError) -> JSONValue {
-        if connection == nil, addresses.count > 1 { connection = newest(deadline) }
+        if connection == nil, addresses.count > 1 { connection = connectToNewest(deadline) }
         if let connection {
             do throws(ClientError) {
                 return try connection.call(verb, arguments, deadline: deadline)
@@ -83,7 +81,7 @@ public final class ControllerClient {
 
     /// Connects to the active controller with the highest term. After a metadata restore, a former controller may still
     /// claim to be active, although no node obeys it.
-    private func newest(_ deadline: Deadline) -> ControllerConnection? {
+    private func connectToNewest(_ deadline: Deadline) -> ControllerConnection? {
         var newest: (term: UInt64, connection: ControllerConnection)?
         for address in addresses {
             let limited = deadline.limited(toSeconds: Self.probeSeconds)

@@ -1,4 +1,4 @@
-// The same page of many daemons, and what is read from them together.
+// Fetches a JSON page from many daemons, and reads the slow requests from the routers' pages.
 
 import AdminAPI
 import Glibc

@@ -35,12 +35,12 @@ public struct ResponseReport {
             for bucket in responses["durations"].elements {
                 durations[bucket["above_us"].int ?? 0, default: 0] += bucket["count"].number ?? 0
             }
-            // By whole steps, so that those of all routers still meet.
+            // The offset is rounded to whole intervals, so that the intervals of all routers still coincide.
             let lead = Int((Double(router.lead) / Self.stepMs).rounded()) &* Int(Self.stepMs)
-            for told in responses["troubles"].elements {
-                let at = (told["at"].int ?? 0) &- lead
-                troubles[at, default: Trouble(at: at)].slow += told["slow"].number ?? 0
-                troubles[at, default: Trouble(at: at)].errors += told["errors"].number ?? 0
+            for interval in responses["troubles"].elements {
+                let at = (interval["at"].int ?? 0) &- lead
+                troubles[at, default: Trouble(at: at)].slow += interval["slow"].number ?? 0
+                troubles[at, default: Trouble(at: at)].errors += interval["errors"].number ?? 0
             }
         }
         guard without.count < routers.count else { return nil }

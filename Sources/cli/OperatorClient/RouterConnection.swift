@@ -1,5 +1,3 @@
-// Talking to a router as any Redis client does.
-
 import Cryptography
 import KVBase
 import RESP

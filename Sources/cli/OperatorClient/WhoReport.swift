@@ -1,5 +1,3 @@
-// Who takes up the cluster's time: what routers and nodes count, added up.
-
 import AdminAPI
 
 /// The load of each table, client and command, summed over all routers and nodes, for `kvctl load who`.

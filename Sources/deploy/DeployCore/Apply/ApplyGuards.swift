@@ -18,7 +18,7 @@ struct ApplyGuards {
         if guards.refusals.isEmpty { guards.checkHostNames() }
         if guards.refusals.isEmpty { guards.checkDaemonNames() }
         guard guards.refusals.isEmpty else { return guards.refusals }
-        for placed in situation.daemons { guards.checkData(of: placed) }
+        for hosted in situation.daemons { guards.checkData(of: hosted) }
         guards.checkControllers()
         guards.checkReachability()
         guards.checkCapacity()
@@ -54,14 +54,14 @@ struct ApplyGuards {
     }
 
     private mutating func checkDaemonNames() {
-        for placed in situation.daemons {
-            let (host, daemon) = (placed.host.name, placed.daemon)
-            if let member = placed.member, member.host != host {
+        for hosted in situation.daemons {
+            let (host, daemon) = (hosted.host.name, hosted.daemon)
+            if let member = hosted.member, member.host != host {
                 refuse(
                     .moved, host,
                     "\(daemon.name) runs on \(member.host); give the new \(daemon.role) another name"
                 )
-            } else if placed.member == nil,
+            } else if hosted.member == nil,
                 let old = situation.leaving.first(where: {
                     $0.host == host && $0.role == daemon.role
                 })
@@ -74,15 +74,15 @@ struct ApplyGuards {
         }
     }
 
-    private mutating func checkData(of placed: ApplySituation.Placed) {
-        let (host, daemon) = (placed.host.name, placed.daemon)
+    private mutating func checkData(of hosted: ApplySituation.HostedDaemon) {
+        let (host, daemon) = (hosted.host.name, hosted.daemon)
         let paths = daemon.disks.joined(separator: ", ")
         let isRejoining = situation.options.rejoining.contains(host)
-        var used = placed.member.flatMap { $0.phase == .joined ? $0.disks : nil } ?? []
+        var used = hosted.member.flatMap { $0.phase == .joined ? $0.disks : nil } ?? []
         if daemon.role == .node, let disks = cluster.node(daemon.name)?.disks, !disks.isEmpty {
             used = disks
         }
-        let isLost = situation.hasLostData(placed)
+        let isLost = situation.hasLostData(hosted)
         // Replicas refer to their disk by its position.
         if !daemon.disks.starts(with: used), !(isLost && isRejoining) {
             refuse(
@@ -101,7 +101,7 @@ struct ApplyGuards {
                 "the data of \(daemon.name) is missing from \(paths); check the mounts, or if it is "
                     + "lost, rebuild it from the other hosts with --rejoin \(host)")
         } else if situation.observed.cluster != nil, !cluster.contains(daemon), !daemon.usesEtcd,
-            placed.member?.phase != .joining, placed.facts.hasData(of: daemon)
+            hosted.member?.phase != .joining, hosted.facts.hasData(of: daemon)
         {
             refuse(
                 .staleData, host,

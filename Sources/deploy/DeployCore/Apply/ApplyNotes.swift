@@ -35,18 +35,18 @@ enum ApplyNotes {
                     "the cluster serves nothing until it has \(needed) nodes; add hosts, or set "
                         + "replicas.default to 1 under settings.controller"))
         }
-        for placed in situation.daemons(.node) {
-            guard let node = situation.cluster.node(placed.daemon.name) else { continue }
-            if situation.isStoppedForMaintenance(placed) {
+        for hosted in situation.daemons(.node) {
+            guard let node = situation.cluster.node(hosted.daemon.name) else { continue }
+            if situation.isStoppedForMaintenance(hosted) {
                 notes.append(
                     ApplyRemark(
-                        .maintenance, host: placed.host.name,
+                        .maintenance, host: hosted.host.name,
                         "\(node.name) is in maintenance, and stays stopped"))
             }
-            if placed.daemon.isSpare, placed.member?.isSpare != false, node.replicas > 0 {
+            if hosted.daemon.isSpare, hosted.member?.isSpare != false, node.replicas > 0 {
                 notes.append(
                     ApplyRemark(
-                        .spareInUse, host: placed.host.name,
+                        .spareInUse, host: hosted.host.name,
                         "the spare \(node.name) now holds replicas, and keeps them; remove its "
                             + "`spare` from the file, and add another spare"))
             }

@@ -13,7 +13,7 @@ public struct ApplyPlanner {
         "etcd.password.file",
     ]
 
-    private typealias Placed = ApplySituation.Placed
+    private typealias HostedDaemon = ApplySituation.HostedDaemon
 
     private let situation: ApplySituation
     private var hosts: [String: HostPlanner] = [:]
@@ -56,8 +56,8 @@ public struct ApplyPlanner {
     /// it restarts live ones.
     private mutating func converge() {
         let new = situation.newControllers
-        let current = situation.daemons(.controller).filter { placed in
-            !new.contains { $0.daemon == placed.daemon }
+        let current = situation.daemons(.controller).filter { hosted in
+            !new.contains { $0.daemon == hosted.daemon }
         }
         let others = situation.daemons.filter { $0.daemon.role != .controller }
         record(opening)
@@ -95,7 +95,7 @@ public struct ApplyPlanner {
         validate(stopped)
         configure(stopped)
         stage = .start
-        for placed in stopped { on(placed.host.name) { $0.start(ManagedService(placed.daemon)) } }
+        for hosted in stopped { on(hosted.host.name) { $0.start(ManagedService(hosted.daemon)) } }
         add(.awaitControllers)
     }
 
@@ -109,31 +109,31 @@ public struct ApplyPlanner {
             let packages = topology.packageNames(on: observed.hosts[host.name])
             on(host.name) { $0.install(desired, packages: packages, of: observed.build) }
         }
-        for placed in situation.daemons where placed.member?.phase != .joined {
-            if !cluster.contains(placed.daemon) { inheritCredentials(placed) }
+        for hosted in situation.daemons where hosted.member?.phase != .joined {
+            if !cluster.contains(hosted.daemon) { inheritCredentials(hosted) }
         }
     }
 
     /// A new daemon gets the credentials that were installed by hand for its peers.
-    private mutating func inheritCredentials(_ placed: Placed) {
-        let managed = situation.desired(placed.host).secrets.map(\.path)
+    private mutating func inheritCredentials(_ hosted: HostedDaemon) {
+        let managed = situation.desired(hosted.host).secrets.map(\.path)
         for name in Self.sharedCredentials {
-            let path = HostPaths.credential("\(placed.daemon.role.program).\(name)")
-            guard placed.facts.files[path] == nil, !managed.contains(path),
-                let peer = situation.daemons(placed.daemon.role).first(where: {
+            let path = HostPaths.credential("\(hosted.daemon.role.program).\(name)")
+            guard hosted.facts.files[path] == nil, !managed.contains(path),
+                let peer = situation.daemons(hosted.daemon.role).first(where: {
                     $0.facts.files[path] != nil && cluster.contains($0.daemon)
                 })
             else { continue }
-            add(.copySecret(path: path, from: peer.host.name, to: placed.host.name))
+            add(.copySecret(path: path, from: peer.host.name, to: hosted.host.name))
         }
     }
 
-    private mutating func validate(_ daemons: [Placed]) {
+    private mutating func validate(_ daemons: [HostedDaemon]) {
         stage = .validate
         let digests = situation.observed.secretDigests
-        for placed in daemons {
-            let desired = situation.desired(placed.host)
-            on(placed.host.name) { $0.validate(placed.daemon, in: desired, secretDigests: digests) }
+        for hosted in daemons {
+            let desired = situation.desired(hosted.host)
+            on(hosted.host.name) { $0.validate(hosted.daemon, in: desired, secretDigests: digests) }
         }
     }
 
@@ -160,7 +160,7 @@ public struct ApplyPlanner {
         }
     }
 
-    private mutating func configure(_ daemons: [Placed], as transitional: Topology? = nil) {
+    private mutating func configure(_ daemons: [HostedDaemon], as transitional: Topology? = nil) {
         stage = .configure
         for host in (transitional ?? topology).hosts {
             let services = daemons.filter { $0.host.name == host.name }.map {
@@ -173,9 +173,9 @@ public struct ApplyPlanner {
     }
 
     /// Reloads or restarts the daemons whose files have changed.
-    private mutating func loadChanges(of daemons: [Placed]) {
+    private mutating func loadChanges(of daemons: [HostedDaemon]) {
         stage = .restart
-        for placed in daemons { on(placed.host.name) { $0.reload(ManagedService(placed.daemon)) } }
+        for hosted in daemons { on(hosted.host.name) { $0.reload(ManagedService(hosted.daemon)) } }
         // An unreachable host may be a failure domain that is down already.
         guard plan.unreachable.isEmpty else { return }
         let stale = daemons.filter {
@@ -185,8 +185,8 @@ public struct ApplyPlanner {
             daemons.count == situation.daemons.count
             && RolloutPlan.hasUnfinishedWork(topology, situation.observed.hosts)
         if !stale.isEmpty || isUnfinished { add(.rollingRestart(stale.map(\.daemon))) }
-        for placed in stale {
-            on(placed.host.name) { $0.assumeRestarted(ManagedService(placed.daemon)) }
+        for hosted in stale {
+            on(hosted.host.name) { $0.assumeRestarted(ManagedService(hosted.daemon)) }
         }
     }
 
@@ -220,13 +220,13 @@ public struct ApplyPlanner {
 
     // MARK: Membership
 
-    private mutating func startControllers(_ controllers: [Placed]) {
+    private mutating func startControllers(_ controllers: [HostedDaemon]) {
         stage = .start
         let isBootstrap = situation.isBootstrap
-        for placed in controllers {
-            let service = ManagedService(placed.daemon)
+        for hosted in controllers {
+            let service = ManagedService(hosted.daemon)
             // An interrupted bootstrap has no quorum to protect, and may be waiting for other peers.
-            on(placed.host.name) { $0.start(service, interrupts: isBootstrap) }
+            on(hosted.host.name) { $0.start(service, interrupts: isBootstrap) }
         }
         if isBootstrap {
             add(.awaitControllers)
@@ -238,37 +238,37 @@ public struct ApplyPlanner {
         awaitConnection(of: controllers)
     }
 
-    private mutating func join(_ daemons: [Placed]) {
+    private mutating func join(_ daemons: [HostedDaemon]) {
         let wanted = daemons.filter { !situation.isStoppedForMaintenance($0) }
         enrollAndStart(wanted)
         awaitConnection(of: wanted)
-        for placed in wanted where placed.daemon.role == .node {
-            guard let node = cluster.node(placed.daemon.name), let member = placed.member,
-                !situation.hasLostData(placed)
+        for hosted in wanted where hosted.daemon.role == .node {
+            guard let node = cluster.node(hosted.daemon.name), let member = hosted.member,
+                !situation.hasLostData(hosted)
             else { continue }
-            let isSpare = placed.daemon.isSpare
+            let isSpare = hosted.daemon.isSpare
             if member.phase == .leaving { add(.recommission(node.name)) }
             let wasSpare = member.isSpare && !(member.phase == .leaving && node.replicas == 0)
             if isSpare != wasSpare, isSpare != node.isSpare { add(.setSpare(node.name, isSpare)) }
         }
     }
 
-    private mutating func enrollAndStart(_ daemons: [Placed]) {
-        for placed in daemons where situation.needsToken(placed) {
-            add(.issueToken(placed.daemon, on: placed.host.name))
+    private mutating func enrollAndStart(_ daemons: [HostedDaemon]) {
+        for hosted in daemons where situation.needsToken(hosted) {
+            add(.issueToken(hosted.daemon, on: hosted.host.name))
         }
-        for placed in daemons {
-            let service = ManagedService(placed.daemon)
+        for hosted in daemons {
+            let service = ManagedService(hosted.daemon)
             // Its old settings may be what keeps it out, and later steps need it.
             let isStuck =
-                !cluster.isConnected(placed.daemon) && placed.member?.phase != .joined
-                && hosts[placed.host.name]?.needsRestart(service) == true
-            let interrupts = situation.needsToken(placed) || isStuck
-            on(placed.host.name) { $0.start(service, interrupts: interrupts) }
+                !cluster.isConnected(hosted.daemon) && hosted.member?.phase != .joined
+                && hosts[hosted.host.name]?.needsRestart(service) == true
+            let interrupts = situation.needsToken(hosted) || isStuck
+            on(hosted.host.name) { $0.start(service, interrupts: interrupts) }
         }
     }
 
-    private mutating func awaitConnection(of daemons: [Placed]) {
+    private mutating func awaitConnection(of daemons: [HostedDaemon]) {
         let absent = daemons.filter {
             let service = ManagedService($0.daemon)
             // Its new settings may be the cure, and the rolling restart waits for it anyway.
@@ -284,9 +284,9 @@ public struct ApplyPlanner {
             removeController(controller.name)
         }
         let wiped = situation.newControllers.filter(situation.hasLostData)
-        for placed in wiped { removeController(placed.daemon.name) }
+        for hosted in wiped { removeController(hosted.daemon.name) }
         var next = latest
-        for placed in wiped { next.put(.init(placed.daemon, on: placed.host, .joining)) }
+        for hosted in wiped { next.put(.init(hosted.daemon, on: hosted.host, .joining)) }
         record(next)
     }
 
@@ -296,15 +296,15 @@ public struct ApplyPlanner {
         let new = situation.newControllers
         var count = situation.daemons(.controller).count - new.count + leaving.count
         // One at a time, so that none dials a peer that has no certificate yet.
-        for placed in new {
-            enrollAndStart([placed])
+        for hosted in new {
+            enrollAndStart([hosted])
             if count >= Self.controllersMax, let name = leaving.popFirst() {
                 removeController(name)
                 count -= 1
             }
-            let address = placed.host.address(of: placed.daemon).description
-            if !placed.daemon.usesEtcd {
-                add(.addController(name: placed.daemon.name, address: address))
+            let address = hosted.host.address(of: hosted.daemon).description
+            if !hosted.daemon.usesEtcd {
+                add(.addController(name: hosted.daemon.name, address: address))
             }
             count += 1
         }
@@ -381,9 +381,9 @@ public struct ApplyPlanner {
     }
 
     /// Records the daemons as members in the inventory, which protects their data even if a later step keeps failing.
-    private mutating func recordJoined(_ daemons: [Placed]) {
+    private mutating func recordJoined(_ daemons: [HostedDaemon]) {
         var next = latest
-        for placed in daemons { next.markJoined(placed.daemon) }
+        for hosted in daemons { next.markJoined(hosted.daemon) }
         record(next)
     }
 

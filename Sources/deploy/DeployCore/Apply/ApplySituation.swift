@@ -5,7 +5,7 @@ import KVBase
 
 struct ApplySituation {
     /// A daemon of the topology file, with the facts of its host, which is reachable.
-    struct Placed {
+    struct HostedDaemon {
         let host: Topology.Host
         let daemon: Topology.Daemon
         let facts: HostFacts
@@ -16,7 +16,7 @@ struct ApplySituation {
     let observed: ApplyObservation
     let options: ApplyOptions
     let inventory: Inventory
-    let daemons: [Placed]
+    let daemons: [HostedDaemon]
     private let rendered: [String: DesiredHost]
 
     init(_ topology: Topology, _ observed: ApplyObservation, _ options: ApplyOptions) {
@@ -25,10 +25,10 @@ struct ApplySituation {
         (self.topology, self.observed, self.options) = (topology, observed, options)
         self.inventory = inventory
         rendered = Dictionary(topology.hosts.map { ($0.name, topology.desired($0)) }) { $1 }
-        daemons = topology.hosts.flatMap { host -> [Placed] in
+        daemons = topology.hosts.flatMap { host -> [HostedDaemon] in
             guard let facts = observed.hosts[host.name] else { return [] }
             return host.daemons.map {
-                Placed(host: host, daemon: $0, facts: facts, member: inventory.member($0))
+                HostedDaemon(host: host, daemon: $0, facts: facts, member: inventory.member($0))
             }
         }
     }
@@ -40,7 +40,7 @@ struct ApplySituation {
 
     func desired(_ host: Topology.Host) -> DesiredHost { rendered[host.name] ?? DesiredHost() }
 
-    func daemons(_ role: DaemonRole) -> [Placed] { daemons.filter { $0.daemon.role == role } }
+    func daemons(_ role: DaemonRole) -> [HostedDaemon] { daemons.filter { $0.daemon.role == role } }
 
     var reachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] != nil } }
     var unreachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] == nil } }
@@ -71,15 +71,15 @@ struct ApplySituation {
     }
 
     /// Returns whether the cluster expects the daemon to have data that its host lacks.
-    func hasLostData(_ placed: Placed) -> Bool {
-        let (daemon, facts) = (placed.daemon, placed.facts)
+    func hasLostData(_ hosted: HostedDaemon) -> Bool {
+        let (daemon, facts) = (hosted.daemon, hosted.facts)
         guard daemon.role != .router, !daemon.usesEtcd, cluster.contains(daemon) else {
             return false
         }
         // The hosts are observed before the cluster, and it may have joined in between.
         if ManagedService(daemon).isStarted(on: facts), cluster.isConnected(daemon) { return false }
         if daemon.role == .controller {
-            return placed.member?.phase != .joining && !facts.hasData(of: daemon)
+            return hosted.member?.phase != .joining && !facts.hasData(of: daemon)
         }
         // A node that was started on empty directories has files, but no certificate.
         return !facts.hasData(of: daemon)
@@ -88,28 +88,28 @@ struct ApplySituation {
 
     /// Returns whether the daemon needs a join token. A member with a certificate gets none, because an operator may
     /// have revoked it on purpose.
-    func needsToken(_ placed: Placed) -> Bool {
-        let daemon = placed.daemon
+    func needsToken(_ hosted: HostedDaemon) -> Bool {
+        let daemon = hosted.daemon
         guard cluster.requiresAuthentication, !daemon.usesExternalCA else { return false }
-        if cluster.isConnected(daemon), ManagedService(daemon).isStarted(on: placed.facts) {
+        if cluster.isConnected(daemon), ManagedService(daemon).isStarted(on: hosted.facts) {
             return false
         }
-        return !placed.facts.hasCertificate(of: daemon)
-            || placed.member?.phase != .joined && !cluster.contains(daemon)
+        return !hosted.facts.hasCertificate(of: daemon)
+            || hosted.member?.phase != .joined && !cluster.contains(daemon)
     }
 
     /// Returns whether an operator has stopped the node for maintenance. A node that an interrupted restart left
     /// stopped has a restart marker instead.
-    func isStoppedForMaintenance(_ placed: Placed) -> Bool {
-        let service = ManagedService(placed.daemon)
-        return placed.daemon.role == .node
-            && cluster.node(placed.daemon.name)?.isInMaintenance == true
-            && placed.facts.units[service.unit]?.activeState == "inactive"
-            && placed.facts.state[service.restartMarker] == nil && !hasLostData(placed)
+    func isStoppedForMaintenance(_ hosted: HostedDaemon) -> Bool {
+        let service = ManagedService(hosted.daemon)
+        return hosted.daemon.role == .node
+            && cluster.node(hosted.daemon.name)?.isInMaintenance == true
+            && hosted.facts.units[service.unit]?.activeState == "inactive"
+            && hosted.facts.state[service.restartMarker] == nil && !hasLostData(hosted)
     }
 
     /// The controllers to add to a running cluster.
-    var newControllers: [Placed] {
+    var newControllers: [HostedDaemon] {
         guard observed.cluster != nil else { return [] }
         return daemons(.controller).filter {
             // With etcd, the cluster lists only the controllers that run.
@@ -131,9 +131,9 @@ struct ApplySituation {
             names += cluster.predecessors(of: member.name).map(\.name)
             if cluster.node(member.name) != nil { names.append(member.name) }
         }
-        for placed in daemons(.node) where options.rejoining.contains(placed.host.name) {
-            names += cluster.predecessors(of: placed.daemon.name).map(\.name)
-            if hasLostData(placed), let old = cluster.node(placed.daemon.name) {
+        for hosted in daemons(.node) where options.rejoining.contains(hosted.host.name) {
+            names += cluster.predecessors(of: hosted.daemon.name).map(\.name)
+            if hasLostData(hosted), let old = cluster.node(hosted.daemon.name) {
                 names.append("\(old.name)~\(old.id)")
             }
         }
@@ -167,15 +167,15 @@ struct ApplySituation {
             next.put(member)
         }
         let added = newControllers.map(\.daemon)
-        for placed in daemons {
-            let isInCluster = cluster.contains(placed.daemon)
-            let isAdded = added.contains(placed.daemon)
-            if !isInCluster, placed.member?.phase != .joined || isAdded {
-                next.put(.init(placed.daemon, on: placed.host, .joining))
-            } else if placed.member == nil {
-                next.put(.init(placed.daemon, on: placed.host, .joined))
-            } else if cluster.isConnected(placed.daemon) {
-                next.markJoined(placed.daemon)
+        for hosted in daemons {
+            let isInCluster = cluster.contains(hosted.daemon)
+            let isAdded = added.contains(hosted.daemon)
+            if !isInCluster, hosted.member?.phase != .joined || isAdded {
+                next.put(.init(hosted.daemon, on: hosted.host, .joining))
+            } else if hosted.member == nil {
+                next.put(.init(hosted.daemon, on: hosted.host, .joined))
+            } else if cluster.isConnected(hosted.daemon) {
+                next.markJoined(hosted.daemon)
             }
         }
         return next
@@ -188,7 +188,7 @@ struct ApplySituation {
         let gone = next.members(removedFrom: topology)
         next.members.removeAll(where: gone.contains)
         next.hosts.removeAll { topology.host(named: $0.name) == nil }
-        for placed in daemons { next.put(.init(placed.daemon, on: placed.host, .joined)) }
+        for hosted in daemons { next.put(.init(hosted.daemon, on: hosted.host, .joined)) }
         next.settings = topology.clusterSettings.keys.sorted()
         if unreachable.isEmpty { next.backup = topology.backup?.destination }
         return next

@@ -1,5 +1,8 @@
-// Whether a cluster keeps serving while some daemons restart.
-
+/// Decides whether a cluster keeps serving while some daemons restart.
+///
+/// The controller makes a similar check when a node enters maintenance, but cannot replace this one. It may be as
+/// old as 0.3, and it judges one node at the present time, whereas a plan asks about several nodes and assumes that
+/// impaired ones have recovered.
 public enum Tolerance {
     public enum Obstacle: Equatable, Sendable, CustomStringConvertible {
         case noActiveController
