@@ -4,8 +4,8 @@
 import KVBase
 
 struct ApplySituation {
-    /// A daemon of the file, on a reachable host.
-    struct Placed {
+    /// A daemon of the topology file, with the facts of its host, which is reachable.
+    struct HostedDaemon {
         let host: Topology.Host
         let daemon: Topology.Daemon
         let facts: HostFacts
@@ -16,7 +16,7 @@ struct ApplySituation {
     let observed: ApplyObservation
     let options: ApplyOptions
     let inventory: Inventory
-    let daemons: [Placed]
+    let daemons: [HostedDaemon]
     private let rendered: [String: DesiredHost]
 
     init(_ topology: Topology, _ observed: ApplyObservation, _ options: ApplyOptions) {
@@ -25,22 +25,22 @@ struct ApplySituation {
         (self.topology, self.observed, self.options) = (topology, observed, options)
         self.inventory = inventory
         rendered = Dictionary(topology.hosts.map { ($0.name, topology.desired($0)) }) { $1 }
-        daemons = topology.hosts.flatMap { host -> [Placed] in
+        daemons = topology.hosts.flatMap { host -> [HostedDaemon] in
             guard let facts = observed.hosts[host.name] else { return [] }
             return host.daemons.map {
-                Placed(host: host, daemon: $0, facts: facts, member: inventory.member($0))
+                HostedDaemon(host: host, daemon: $0, facts: facts, member: inventory.member($0))
             }
         }
     }
 
-    /// Empty while no controller answers.
+    /// The observed cluster, or an empty configuration while no controller responds.
     var cluster: ClusterConfiguration {
         observed.cluster ?? .init(id: "", requiresAuthentication: topology.isSecure)
     }
 
     func desired(_ host: Topology.Host) -> DesiredHost { rendered[host.name] ?? DesiredHost() }
 
-    func daemons(_ role: DaemonRole) -> [Placed] { daemons.filter { $0.daemon.role == role } }
+    func daemons(_ role: DaemonRole) -> [HostedDaemon] { daemons.filter { $0.daemon.role == role } }
 
     var reachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] != nil } }
     var unreachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] == nil } }
@@ -62,7 +62,7 @@ struct ApplySituation {
 
     var leaving: [Inventory.Member] { inventory.members(removedFrom: topology) }
 
-    /// Nil if it is unreachable, or if another machine now answers for a removed host.
+    /// Returns the host's facts, or nil if it is unreachable or another machine now has the address of a removed host.
     func facts(ofOwn host: String) -> HostFacts? {
         let isOwn =
             topology.host(named: host) != nil
@@ -70,44 +70,46 @@ struct ApplySituation {
         return isOwn ? observed.hosts[host] : nil
     }
 
-    /// The cluster counts on data that the host does not have.
-    func hasLostData(_ placed: Placed) -> Bool {
-        let (daemon, facts) = (placed.daemon, placed.facts)
+    /// Returns whether the cluster expects the daemon to have data that its host lacks.
+    func hasLostData(_ hosted: HostedDaemon) -> Bool {
+        let (daemon, facts) = (hosted.daemon, hosted.facts)
         guard daemon.role != .router, !daemon.usesEtcd, cluster.contains(daemon) else {
             return false
         }
         // The hosts are observed before the cluster, and it may have joined in between.
         if ManagedService(daemon).isStarted(on: facts), cluster.isConnected(daemon) { return false }
         if daemon.role == .controller {
-            return placed.member?.phase != .joining && !facts.hasData(of: daemon)
+            return hosted.member?.phase != .joining && !facts.hasData(of: daemon)
         }
         // A node that was started on empty directories has files, but no certificate.
         return !facts.hasData(of: daemon)
             || cluster.requiresAuthentication && !facts.hasCertificate(of: daemon)
     }
 
-    /// A member with a certificate gets no token: an operator may have revoked it on purpose.
-    func needsToken(_ placed: Placed) -> Bool {
-        let daemon = placed.daemon
+    /// Returns whether the daemon needs a join token. A member with a certificate gets none, because an operator may
+    /// have revoked it on purpose.
+    func needsToken(_ hosted: HostedDaemon) -> Bool {
+        let daemon = hosted.daemon
         guard cluster.requiresAuthentication, !daemon.usesExternalCA else { return false }
-        if cluster.isConnected(daemon), ManagedService(daemon).isStarted(on: placed.facts) {
+        if cluster.isConnected(daemon), ManagedService(daemon).isStarted(on: hosted.facts) {
             return false
         }
-        return !placed.facts.hasCertificate(of: daemon)
-            || placed.member?.phase != .joined && !cluster.contains(daemon)
+        return !hosted.facts.hasCertificate(of: daemon)
+            || hosted.member?.phase != .joined && !cluster.contains(daemon)
     }
 
-    /// An operator stopped it. A node that an interrupted restart left behind has a marker.
-    func isStoppedForMaintenance(_ placed: Placed) -> Bool {
-        let service = ManagedService(placed.daemon)
-        return placed.daemon.role == .node
-            && cluster.node(placed.daemon.name)?.isInMaintenance == true
-            && placed.facts.units[service.unit]?.activeState == "inactive"
-            && placed.facts.state[service.restartMarker] == nil && !hasLostData(placed)
+    /// Returns whether an operator has stopped the node for maintenance. A node that an interrupted restart left
+    /// stopped has a restart marker instead.
+    func isStoppedForMaintenance(_ hosted: HostedDaemon) -> Bool {
+        let service = ManagedService(hosted.daemon)
+        return hosted.daemon.role == .node
+            && cluster.node(hosted.daemon.name)?.isInMaintenance == true
+            && hosted.facts.units[service.unit]?.activeState == "inactive"
+            && hosted.facts.state[service.restartMarker] == nil && !hasLostData(hosted)
     }
 
     /// The controllers to add to a running cluster.
-    var newControllers: [Placed] {
+    var newControllers: [HostedDaemon] {
         guard observed.cluster != nil else { return [] }
         return daemons(.controller).filter {
             // With etcd, the cluster lists only the controllers that run.
@@ -129,9 +131,9 @@ struct ApplySituation {
             names += cluster.predecessors(of: member.name).map(\.name)
             if cluster.node(member.name) != nil { names.append(member.name) }
         }
-        for placed in daemons(.node) where options.rejoining.contains(placed.host.name) {
-            names += cluster.predecessors(of: placed.daemon.name).map(\.name)
-            if hasLostData(placed), let old = cluster.node(placed.daemon.name) {
+        for hosted in daemons(.node) where options.rejoining.contains(hosted.host.name) {
+            names += cluster.predecessors(of: hosted.daemon.name).map(\.name)
+            if hasLostData(hosted), let old = cluster.node(hosted.daemon.name) {
                 names.append("\(old.name)~\(old.id)")
             }
         }
@@ -153,7 +155,7 @@ struct ApplySituation {
         return result
     }
 
-    /// What to store before the first change: it covers both the old file and the new one.
+    /// The inventory to store before the first change. It covers both the old topology file and the new one.
     var openingInventory: Inventory {
         var next = inventory
         if isBootstrap { next.isCreating = true }
@@ -165,28 +167,28 @@ struct ApplySituation {
             next.put(member)
         }
         let added = newControllers.map(\.daemon)
-        for placed in daemons {
-            let isInCluster = cluster.contains(placed.daemon)
-            let isAdded = added.contains(placed.daemon)
-            if !isInCluster, placed.member?.phase != .joined || isAdded {
-                next.put(.init(placed.daemon, on: placed.host, .joining))
-            } else if placed.member == nil {
-                next.put(.init(placed.daemon, on: placed.host, .joined))
-            } else if cluster.isConnected(placed.daemon) {
-                next.markJoined(placed.daemon)
+        for hosted in daemons {
+            let isInCluster = cluster.contains(hosted.daemon)
+            let isAdded = added.contains(hosted.daemon)
+            if !isInCluster, hosted.member?.phase != .joined || isAdded {
+                next.put(.init(hosted.daemon, on: hosted.host, .joining))
+            } else if hosted.member == nil {
+                next.put(.init(hosted.daemon, on: hosted.host, .joined))
+            } else if cluster.isConnected(hosted.daemon) {
+                next.markJoined(hosted.daemon)
             }
         }
         return next
     }
 
-    /// What to store after the last change.
+    /// Returns the inventory to store after the last change.
     func closingInventory(after opening: Inventory) -> Inventory {
         var next = opening
         next.isCreating = false
         let gone = next.members(removedFrom: topology)
         next.members.removeAll(where: gone.contains)
         next.hosts.removeAll { topology.host(named: $0.name) == nil }
-        for placed in daemons { next.put(.init(placed.daemon, on: placed.host, .joined)) }
+        for hosted in daemons { next.put(.init(hosted.daemon, on: hosted.host, .joined)) }
         next.settings = topology.clusterSettings.keys.sorted()
         if unreachable.isEmpty { next.backup = topology.backup?.destination }
         return next

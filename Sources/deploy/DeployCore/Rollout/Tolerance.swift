@@ -1,5 +1,8 @@
-// Whether a cluster keeps serving while some daemons restart.
-
+/// Decides whether a cluster keeps serving while some daemons restart.
+///
+/// The controller makes a similar check when a node enters maintenance, but cannot replace this one. It may be as
+/// old as 0.3, and it judges one node at the present time, whereas a plan asks about several nodes and assumes that
+/// impaired ones have recovered.
 public enum Tolerance {
     public enum Obstacle: Equatable, Sendable, CustomStringConvertible {
         case noActiveController
@@ -25,10 +28,10 @@ public enum Tolerance {
     /// Metadata log entries that a healthy standby may have in flight.
     static let controllerLagMax: UInt64 = 16
 
-    /// Nil if `targets` can stop together. `recovering` daemons count as healthy.
+    /// Returns why `targets` cannot stop together, or nil if they can. `recovering` daemons count as healthy.
     ///
-    /// A sole router may restart, because its socket queues connections. So may one of fewer than three
-    /// controllers, because nodes and routers serve without them.
+    /// A sole router may restart, because its socket queues connections. So may one of fewer than three controllers,
+    /// because nodes and routers serve without them.
     public static func obstacle(
         toStopping targets: [RolloutTarget], in cluster: ClusterFacts?, routerCount: Int,
         recovering: [RolloutTarget] = []
