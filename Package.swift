@@ -530,7 +530,7 @@ package.targets += tests([
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
         "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
         "TelemetryCore", "HealthCore", "ClusterReports", "CollectionCore", "RecordFiles",
-        "ValueCore", "LoadHistory",
+        "ValueCore", "Cryptography", "Trust", "LoadHistory",
     ],
     "RestoreCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",

@@ -10,7 +10,7 @@ import Synchronization
 final class EtcdGateway: Sendable {
     private struct State {
         var endpoint = 0
-        /// Nil if a login is due; empty while etcd's authentication is disabled.
+        /// The authentication token. It is nil if a login is due, and empty while etcd's authentication is disabled.
         var token: String?
         /// Until an endpoint has responded, a connection error may mean a port that only serves gRPC.
         var hasResponded = false
@@ -55,7 +55,7 @@ final class EtcdGateway: Sendable {
             do throws(EtcdError) {
                 return try attempt(endpoint, path, body, until: end)
             } catch {
-                failure = heed(error, at: endpoint)
+                failure = applyRemedy(error, at: endpoint)
                 isHere = error.remedy == .again
             }
             guard case .unavailable = failure else { throw failure }
@@ -84,7 +84,7 @@ final class EtcdGateway: Sendable {
             let time = nanoseconds(timeout(of: EtcdPath.authenticate, at: endpoint))
             try haveToken(endpoint, monotonicNow() + time)
         } catch {
-            return heed(error, at: endpoint)
+            return applyRemedy(error, at: endpoint)
         }
         var request = request(endpoint, path, body)
         request.timeout = nil
@@ -94,9 +94,9 @@ final class EtcdGateway: Sendable {
             }
             lines.finish()
             if let broken = lines.broken { return broken }
-            if let error = lines.error { return heed(error, at: endpoint) }
+            if let error = lines.error { return applyRemedy(error, at: endpoint) }
             guard response.isSuccess else {
-                return heed(
+                return applyRemedy(
                     EtcdError(response, from: settings.endpoints[endpoint]), at: endpoint)
             }
             // A watch that was refused its token may say no more than that it is over.
@@ -114,7 +114,7 @@ final class EtcdGateway: Sendable {
     // MARK: Helpers
 
     /// Applies the error's remedy, such as another endpoint or token, to the next request.
-    private func heed(_ error: EtcdError, at endpoint: Int) -> EtcdFailure {
+    private func applyRemedy(_ error: EtcdError, at endpoint: Int) -> EtcdFailure {
         switch error.remedy {
         case .again, .none: break
         case .elsewhere: moveOn(from: endpoint)
@@ -245,9 +245,9 @@ final class EtcdGateway: Sendable {
     }
 }
 
-/// Puts the pieces of a stream together to lines of JSON. Used by one thread.
+/// Splits a stream into lines, and decodes each as JSON. Used by one thread.
 private final class LineSplitter<Message: EtcdMessage> {
-    /// A lagging watch receives up to 1,000 revisions per line, which can exceed this.
+    /// The longest accepted line. A lagging watch receives up to 1,000 revisions per line, which can exceed it.
     private let lineBytesMax = 64 << 20
     private let endpoint: String
     private var line: Bytes = []
@@ -284,14 +284,14 @@ private final class LineSplitter<Message: EtcdMessage> {
         return broken == nil
     }
 
-    /// An error may come without the end of its line.
+    /// Decodes the remaining bytes, because an error may arrive without a final newline.
     func finish() {
         guard let status = try? EtcdStatus(parsing: line) else { return }
         error = error ?? EtcdError(status, status: 200, from: endpoint)
     }
 }
 
-/// The clock that requests are timed by.
+/// Returns the monotonic time by which requests are timed.
 func monotonicNow() -> Instant {
     var time = timespec()
     clock_gettime(CLOCK_MONOTONIC, &time)

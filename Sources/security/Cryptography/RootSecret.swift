@@ -3,8 +3,8 @@
 import KVBase
 import SecurityCore
 
-/// One or more concatenated secrets, newest last. There are several during rotation to a CA derived
-/// from a new secret.
+/// Derives CAs from the root secret, which consists of one or more concatenated secrets, newest last. There are several
+/// during a rotation to a CA with a new secret.
 public enum RootSecret {
     public static let secretByteCount = 32
 
@@ -29,7 +29,7 @@ public enum RootSecret {
         }
         let former = state.authorities.lazy.filter { $0.phase == .leaving }
             .compactMap { Self.signer(for: $0, rootSecret: rootSecret) }.first
-        return former.map { signer.vouched(by: $0) } ?? signer
+        return former.map { signer.crossSigned(by: $0) } ?? signer
     }
 
     /// Derives the CA with this number from the newest secret. Nil if the root secret is invalid.

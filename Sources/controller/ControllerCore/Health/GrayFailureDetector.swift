@@ -6,7 +6,9 @@ import ShardCore
 /// puts it on probation after repeated failures or a fault of its network.
 struct GrayFailureDetector: Sendable {
     private var peerComparison = PeerComparison()
-    private(set) var network = NetworkDiagnosis()
+    private(set) var network: NetworkDiagnosis
+
+    init(network: NetworkDiagnosis = NetworkDiagnosis()) { self.network = network }
 
     /// Degradation this soon after a recovery counts as a relapse.
     private static let relapseMax = Nanoseconds.seconds(600)
@@ -94,8 +96,7 @@ struct GrayFailureDetector: Sendable {
                 event: .plain(.nodeDegraded), nodes: [id], in: cluster)
             return true
         } else if isDegraded == nil, let wasDegraded {
-            cluster.nodes.update(id) { $0.unsettledAt = now }
-            cluster.nodes.update(id) { $0.recoveredAt = now }
+            cluster.nodes.update(id) { ($0.unsettledAt, $0.recoveredAt) = (now, now) }
             // Cancel nominations that were meant to replace a leader here, which has stayed.
             for group in node.groups where cluster.groups[group]?.leader.node == id {
                 LeaderElection.endAttempt(group, &cluster, &outbox)
