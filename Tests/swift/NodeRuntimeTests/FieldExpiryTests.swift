@@ -24,7 +24,7 @@ import ValueCore
         max(clock, Timestamp(fixture.store.state.floor).milliseconds)
     }
 
-    /// What a leader answers, as `GroupReplica.takeRead` has it.
+    /// What a leader answers, as `RecordReader.read` has it.
     private func isThere(_ field: Bytes, clock: UInt64) throws -> Bool {
         var names = ByteWriter()
         names.write(list: [field]) { writer, name in writer.write(name) }

@@ -113,12 +113,10 @@ final class FakeReplica: PushedSnapshotHost {
     }
 
     func nodeOf(_ replica: ReplicaID) -> NodeID? { nil }
-    func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool { true }
+    func acceptSender(_ replica: ReplicaID, at sender: NodeID) -> Bool { true }
     func wake() {}
     func step(_ event: ReplicationCore.Event) {}
-    func enqueue(
-        _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, waiter: Waiter, recordBytes: Int
-    ) {}
+    func enqueue(unawaited operation: Bytes) {}
     func logMark(_ waiter: Waiter?) {}
     func logExpiry(of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int) {}
 

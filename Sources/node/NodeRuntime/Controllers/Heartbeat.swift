@@ -20,7 +20,7 @@ extension NodeServer {
         return NodeHeartbeat(
             node: context.cluster.node, incarnation: incarnation, sequence: sequence,
             mapRevision: context.cluster.map.revision, loopDelay: loop.progress.takeDelayMax(),
-            disks: diskReports,
+            disks: diskSupervisor.reports,
             replicas: replicas.elements.map { replica in
                 var report = replica.report()
                 if !replica.isRaftGroup {
@@ -28,27 +28,12 @@ extension NodeServer {
                 }
                 return report
             }, shards: shards, load: hasLoad ? nil : loadReporter.latest,
-            copies: replicas.elements.flatMap { $0.copyReports() } + quorum.restores.reports,
+            copies: replicas.elements.flatMap { $0.importer.reports(archiveReads) }
+                + quorum.restores.reports,
             digests: maintenance.digests.reports(), marked: context.cluster.formatVersions.marked,
-            silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
+            silentFollowers: replicas.elements.flatMap { $0.raft.silentFollowers(now: now) },
             datedAhead: datedAhead, backup: backup.capture?.uploader.current.report)
     }
-
-    /// In the order of the settings, by which replicas are placed.
-    private var diskReports: [DiskReport] {
-        var reports = context.settings.dataDirectories.map {
-            DiskReport(path: $0, state: .failed, totalBytes: 0, freeBytes: 0, dataBytes: 0)
-        }
-        for disk in disks {
-            reports[disk.index] = DiskReport(
-                path: disk.path, state: disk.state, fileSystem: disk.size.fileSystem,
-                totalBytes: disk.size.totalBytes, freeBytes: disk.size.freeBytes,
-                dataBytes: disk.size.dataBytes, logDelay: disk.probes.logDelay,
-                engineDelay: disk.probes.engineDelay)
-        }
-        return reports
-    }
-
 }
 
 extension GroupReplica {
@@ -68,20 +53,9 @@ extension GroupReplica {
             applied: store.state.applied.index, leader: core.leader,
             isServing: isLeader && core.canPropose,
             members: isLeader && isRaftGroup ? memberReports() : [])
-        if let failure, disk.failure == nil { report.failure = failure.message }
+        if let failure = raft.failure, disk.failure == nil { report.failure = failure.message }
         if context.formatVersion >= .bulkTransfers { report.shortage = snapshots.shortage }
         return report
-    }
-
-    /// Leaders hear from each follower 20 times a second, whether there is anything to write or not.
-    private static let silenceMin = Nanoseconds.seconds(1)
-
-    /// Those that have not answered this leader lately.
-    func silentFollowers(now: Instant) -> [ReplicaID] {
-        guard isLeader else { return [] }
-        return core.progress.filter { follower in
-            follower.acknowledgedAt.map { now - $0 > Self.silenceMin } ?? true
-        }.map(\.member.replica)
     }
 
     private func memberReports() -> [MemberReport] {

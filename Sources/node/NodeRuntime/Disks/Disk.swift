@@ -43,6 +43,8 @@ final class Disk {
     private(set) var engineFigures = EngineStatistics()
     /// Calls the node once when the disk fails.
     var didFail: (Disk) -> Void = { _ in }
+    /// Called for each staged `Persist` of a replica once it is durable, in order.
+    var didBecomeDurable: (GroupID, ReplicaID, PersistTicket) -> Void = { _, _, _ in }
     /// Nil without a data backup.
     weak var checkpointGate: CheckpointGate?
     /// A store below this was handed out before.
@@ -60,7 +62,7 @@ final class Disk {
     private let lsm: LSMEngine?
     private let engines: [(kind: EngineKind, engine: RemappedEngine)]
     /// Waiting for the next submission of the log.
-    private var staged: [(replica: GroupReplica, ticket: PersistTicket)] = []
+    private var staged: [(group: GroupID, replica: ReplicaID, ticket: PersistTicket)] = []
     private var stagedCreations: [() -> Void] = []
     /// Submitted and not durable yet, oldest first.
     private var inFlight: [Submission] = []
@@ -71,7 +73,7 @@ final class Disk {
 
     private struct Submission {
         var number: UInt64
-        var tickets: [(replica: GroupReplica, ticket: PersistTicket)]
+        var tickets: [(group: GroupID, replica: ReplicaID, ticket: PersistTicket)]
         var creations: [() -> Void]
         /// `LogAllowance.stagedBytes` with it.
         var end: Int
@@ -167,16 +169,16 @@ final class Disk {
         checkpoints = Completions(loop) { [unowned self] error in report(error) }
     }
 
-    func stage(_ replica: GroupReplica, _ persist: Persist) {
+    func stage(_ persist: Persist, of replica: ReplicaID, in group: GroupID) {
         guard failure == nil else { return }
-        log.stage(group: replica.group, replica: replica.id, persist: persist)
+        log.stage(group: group, replica: replica, persist: persist)
         for entry in persist.entries {
             schedule.didLog(bytes: entry.payload.count)
             pacing.didLogEntry(bytes: entry.payload.count)
             space.didLog(bytes: entry.payload.count)
             allowance.didStage(bytes: entry.payload.count)
         }
-        staged.append((replica, persist.ticket))
+        staged.append((group, replica, persist.ticket))
     }
 
     /// Creates the group's log; `completion` runs when that is durable.
@@ -216,7 +218,9 @@ final class Disk {
                 allowance.didWrite(upTo: end, submitted: submitted, at: EventLoop.monotonicNow())
             }
             for submission in finished {
-                for (replica, ticket) in submission.tickets { replica.didPersist(ticket) }
+                for (group, replica, ticket) in submission.tickets {
+                    didBecomeDurable(group, replica, ticket)
+                }
                 for completion in submission.creations { completion() }
             }
             submit()

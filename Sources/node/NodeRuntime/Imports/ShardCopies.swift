@@ -38,7 +38,7 @@ struct ShardCopies {
             unanswered = Dictionary(zip(parts.map(\.request.token), parts.indices)) { $1 }
         }
 
-        mutating func take(_ response: ShardRecords) {
+        mutating func receive(_ response: ShardRecords) {
             guard let part = unanswered.removeValue(forKey: response.token) else { return }
             parts[part].response = response
         }

@@ -4,13 +4,15 @@ import EventLoop
 import KVBase
 import NodeCore
 import ShardCore
+import StorageAPI
 import WireProtocol
 
 struct ShardRead {
     var request: ShardReadRequest
     /// May be this node.
     var requester: NodeID
-    /// See `GroupReplica.response`.
+    /// Whether the scan passes any number of deleted records. A node of the first release needs that, since it takes a
+    /// response without records for the end of the shard.
     var passesAll = false
     var came: Instant
 }
@@ -71,12 +73,104 @@ final class ShardReadServer {
     private func respond(_ read: ShardRead) {
         let request = read.request
         guard let replica = replicas[request.source] else { return }
-        let response = replica.response(request, passesAll: read.passesAll)
+        let response = records(for: request, passesAll: read.passesAll, at: replica)
         if request.to == nil {
             let bytes = response.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
             replica.disk.scheduler.didServe(bytes: bytes)
         }
         guard read.requester != context.cluster.node else { return ownResponses.append(response) }
         context.peers.send(.shardRecords, to: read.requester) { response.encode(into: &$0) }
+    }
+
+    /// Reads the requested records of a fenced shard, or returns an error response.
+    private func records(for request: ShardReadRequest, passesAll: Bool, at replica: GroupReplica)
+        -> ShardRecords
+    {
+        do throws(DatabaseError) {
+            guard !replica.isFailed, !replica.isInstallingSnapshot else {
+                throw DatabaseError(
+                    .unavailable,
+                    "replica \(replica.id) cannot serve as a copy source: its data is incomplete")
+            }
+            let held = try replica.store.state.readable(request.shard, request.epoch)
+            guard case .fenced = held.phase else {
+                throw DatabaseError(
+                    .staleEpoch,
+                    "cannot copy shard \(request.shard) yet: it is not read-only on this "
+                        + "source replica"
+                )
+            }
+            var range = held.shard.range
+            if compareBytes(range.start, request.from) < 0 { range.start = request.from }
+            if let to = request.to, range.end.map({ compareBytes(to, $0) < 0 }) ?? true {
+                range.end = to
+            }
+            return try read(range, of: held, request, passesAll: passesAll, at: replica)
+        } catch {
+            if error.fault != nil { replica.disk.report(error) }
+            return ShardRecords(target: request.target, token: request.token, error: error)
+        }
+    }
+
+    private func read(
+        _ range: KeyRange, of held: OwnedShard, _ request: ShardReadRequest, passesAll: Bool,
+        at replica: GroupReplica
+    ) throws(DatabaseError) -> ShardRecords {
+        var records: [ShardRecords.Record] = []
+        var bytes = 0
+        var next: Bytes?
+        var isDamaged = false
+        guard !range.isEmpty else {
+            return ShardRecords(target: request.target, token: request.token)
+        }
+        let prefix = StorageLayout.keyPrefixByteCount
+        func add(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
+            if bytes >= request.bytesMax {
+                next = Bytes(key[prefix...])
+                return false
+            }
+            guard let record = StoredRecord(value) else {
+                isDamaged = true
+                return false
+            }
+            records.append(
+                ShardRecords.Record(
+                    routedKey: Bytes(key[prefix...]), sequencer: record.sequencer,
+                    body: Bytes(record.body)))
+            bytes += key.count + value.count
+            return true
+        }
+        let stored = StorageLayout.range(replica.store.id, held.shard.table, range)
+        if range.end == range.start + [0] {
+            // A single key. A scan would bypass the filters and the record cache, and seek in every level.
+            try stored.start.withRawBytes { (key) throws(DatabaseError) in
+                try replica.store.engine.get(key) { value in
+                    if let value { _ = add(key, value) }
+                }
+            }
+        } else if passesAll {
+            try replica.store.engine.scan(stored, add)
+        } else if let stop = try replica.store.engine.scan(
+            stored, passing: ListMerge.deletedMax, add)
+        {
+            next = stop[prefix...] + [0]
+        }
+        if isDamaged {
+            throw DatabaseError(.storageFailed, "a record of shard \(held.shard.id) is damaged")
+        }
+        var response = ShardRecords(
+            target: request.target, token: request.token, to: next, records: records)
+        response.strain = context.times.strain
+        return response
+    }
+}
+
+extension HostedReplica {
+    /// Whether this replica can serve the group that imports the shard with `epoch`.
+    func isFenced(_ shard: ShardID, for epoch: Epoch) -> Bool {
+        guard !isFailed, !isInstallingSnapshot, let held = store.state.shards[shard],
+            case .fenced = held.phase
+        else { return false }
+        return held.shard.epoch.next() == epoch
     }
 }

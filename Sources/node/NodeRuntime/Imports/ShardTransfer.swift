@@ -13,7 +13,7 @@ final class ShardTransfer {
     private static let ingestRetry = Nanoseconds.seconds(1)
 
     private(set) var core: ShardImport<RecordBlock>
-    private unowned let replica: any ImportingReplica
+    private unowned let replica: any HostedReplica
     private let services: ImportServices
     /// Called when a step has ended, so that the next `poll` need not wait for the timer.
     private let didAdvance: () -> Void
@@ -29,7 +29,7 @@ final class ShardTransfer {
     private var context: NodeContext { services.context }
 
     init(
-        _ owned: OwnedShard, for replica: any ImportingReplica, _ services: ImportServices,
+        _ owned: OwnedShard, for replica: any HostedReplica, _ services: ImportServices,
         didAdvance: @escaping () -> Void
     ) {
         (self.services, self.didAdvance) = (services, didAdvance)
@@ -62,7 +62,7 @@ final class ShardTransfer {
                     bytes: UInt64(clamping: summary.bytes - headers),
                     records: UInt64(summary.records), of: owned)
             }
-        } else if replica.store.state.applied.index < index, !replica.requests.isEmpty {
+        } else if replica.store.state.applied.index < index, !services.writes.requests.isEmpty {
             return
         }
         proposal = nil
@@ -138,14 +138,14 @@ final class ShardTransfer {
             if sawRevivedSource, !replica.store.contents.importHints.hasRevivedSource(core.shard) {
                 let mark = try LogCommand.sourceRevived(core.shard, core.epoch)
                     .encoded(for: replica.group, at: context.formatVersion)
-                try replica.enqueue(unawaited: mark)
+                try services.writes.enqueue(unawaited: mark)
             }
             for block in blocks {
                 for record in try ShardBlocks.records(of: block) {
-                    try replica.enqueueImport(record, owned)
+                    try services.writes.enqueueImport(record, owned)
                 }
             }
-            proposal = (try replica.enqueueSlice(bytes), summary)
+            proposal = (try services.writes.enqueueSlice(bytes), summary)
         } catch {
             if error.code != .overloaded { warn(error) }
             core.didSettleProposal()

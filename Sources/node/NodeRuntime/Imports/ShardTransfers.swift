@@ -9,12 +9,8 @@ import StorageAPI
 
 /// What an import needs of the replica that receives the shard.
 protocol ImportingReplica: HostedReplica {
-    var requests: RequestQueue { get }
     var holdsDroppedTable: Bool { get }
     func receive(_ message: Message, from: ReplicaID, node sender: NodeID)
-    func enqueueImport(_ record: ShardRecords.Record, _ owned: OwnedShard) throws(DatabaseError)
-    /// Queues the command that ends a slice, and returns the index of its entry.
-    func enqueueSlice(_ command: Bytes) throws(DatabaseError) -> LogIndex
 }
 
 /// The parts with which the imports of one replica find, pull and count records.
@@ -24,6 +20,7 @@ struct ImportServices {
     let transfers: Transfers
     let archiveReads: ArchiveReads
     let snapshots: SnapshotTransfers
+    let writes: WritePipeline
     let progress: ImportProgress
     /// Counts the transfers of all replicas on the same disk, which share the memory for slices.
     let importsOnDisk: () -> Int
@@ -156,7 +153,7 @@ final class ShardTransfers: TransferEndpoint {
                 let role = ImportContext.Role.leader(
                     context.cluster.node, replica.core.membership,
                     isPaused: services.progress.isHeld(shard),
-                    mayPropose: !replica.requests.hasCommands)
+                    mayPropose: !services.writes.requests.hasCommands)
                 transfer.poll(as: role, cursor: cursor)
             } else {
                 let range = gate.blocked?.range

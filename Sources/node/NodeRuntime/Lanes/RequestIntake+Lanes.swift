@@ -62,7 +62,8 @@ extension RequestIntake {
             replica: { group in
                 replicas[group].map {
                     ReadLane.Group(
-                        admission: $0.readAdmission(at: now), store: $0.store, requests: $0.requests
+                        admission: $0.readAdmission(at: now), store: $0.store,
+                        requests: $0.writes.requests
                     )
                 }
             })
@@ -79,7 +80,7 @@ extension RequestIntake {
             context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
             context.times.record(waiter, .ok, count: count)
         }
-        for (group, reads) in outcome.tallies { replicas[group]?.counter.count(reads) }
+        for (group, reads) in outcome.tallies { replicas[group]?.writes.counter.count(reads) }
         context.metrics.gets.increment(by: UInt64(outcome.yield.answered))
         context.metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
         laneScheduler.didSift(outcome.yield, at: began)

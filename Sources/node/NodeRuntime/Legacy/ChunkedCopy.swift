@@ -6,13 +6,6 @@ import NodeCore
 import ShardCore
 import SystemdSupport
 
-protocol ChunkedCopyHost: ImportingReplica {
-    var backlog: Backlog { get }
-    func ask(_ request: ShardReadRequest)
-    func isSound(_ response: ShardRecords, asked: Instant) -> Bool
-    func passOverSource(asked: Instant, now: Instant)
-}
-
 /// Copies the shards that a leader imports through its log. A replica creates this on first use, and drops it with
 /// its leadership.
 final class ChunkedCopy {
@@ -27,35 +20,36 @@ final class ChunkedCopy {
         var records: UInt64 = 0
     }
 
-    private unowned let replica: any ChunkedCopyHost
-    private let context: NodeContext
-    private let progress: ImportProgress
+    private let raft: RaftDriver
+    private let writes: WritePipeline
+    private let importer: ShardImporter
     private let archiveReads: ArchiveReads
     /// Each shard has at most one chunk in flight.
     private var chunks: [Chunk] = []
     private var grantRequest: IORequest?
 
     init(
-        _ replica: any ChunkedCopyHost, _ context: NodeContext, progress: ImportProgress,
+        _ raft: RaftDriver, writes: WritePipeline, importer: ShardImporter,
         archiveReads: ArchiveReads
     ) {
-        (self.replica, self.context, self.progress) = (replica, context, progress)
+        (self.raft, self.writes, self.importer) = (raft, writes, importer)
         self.archiveReads = archiveReads
     }
 
     deinit { grantRequest?.cancel() }
 
+    private var context: NodeContext { raft.context }
     var isIdle: Bool { chunks.isEmpty }
 
     /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
     /// Called every tick and after every chunk.
     func advanceCopies(_ grant: IOGrant? = nil) {
-        guard !replica.store.imports.isEmpty || !chunks.isEmpty, replica.mayCopy,
-            replica.disk.lackOfSpace == nil
+        guard !raft.store.imports.isEmpty || !chunks.isEmpty, raft.isServing,
+            raft.disk.lackOfSpace == nil
         else { return }
         let now = context.now
-        for id in replica.store.imports where context.formatVersion < .bulkTransfers {
-            guard let owned = replica.store.state.shards[id],
+        for id in raft.store.imports where context.formatVersion < .bulkTransfers {
+            guard let owned = raft.store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase
             else { continue }
             if let index = chunks.firstIndex(where: { $0.shard == id }) {
@@ -63,18 +57,18 @@ final class ChunkedCopy {
                 // Applying one may take many turns.
                 let isSilent =
                     now - chunk.asked >= ShardCopies.responseWait
-                    && (!chunk.isLogged || replica.backlog.entries.isEmpty)
+                    && (!chunk.isLogged || raft.backlog.entries.isEmpty)
                 guard chunk.cursor != cursor || isSilent else { continue }
                 if chunk.cursor != cursor {
-                    progress.count(bytes: chunk.bytes, records: chunk.records, of: owned)
+                    importer.progress.count(bytes: chunk.bytes, records: chunk.records, of: owned)
                 }
                 if isSilent, !chunk.isLogged, case .group = source {
-                    replica.passOverSource(asked: chunk.asked, now: now)
+                    importer.passOverSource(asked: chunk.asked, now: now)
                 }
                 chunks.remove(at: index)
             }
-            guard let cursor, !progress.isHeld(id) else { continue }
-            if case .archive = source, replica.disk.lackOfSpareSpace != nil { continue }
+            guard let cursor, !importer.progress.isHeld(id) else { continue }
+            if case .archive = source, raft.disk.lackOfSpareSpace != nil { continue }
             guard let grant else {
                 requestGrant()
                 continue
@@ -84,19 +78,20 @@ final class ChunkedCopy {
                 Chunk(shard: owned.shard.id, cursor: cursor, token: token, asked: now))
             switch source {
             case .group(let former):
-                replica.ask(
+                importer.ask(
                     ShardReadRequest(
-                        source: former, target: replica.group, shard: owned.shard.id,
+                        source: former, target: raft.store.group, shard: owned.shard.id,
                         epoch: owned.shard.epoch, token: token, from: cursor, to: nil,
                         bytesMax: UInt32(grant.chunkBytes)))
             case .archive(let records):
                 archiveReads.ask(
-                    records, for: owned, of: replica.group, from: cursor,
+                    records, for: owned, of: raft.store.group, from: cursor,
                     bytesMax: UInt32(grant.chunkBytes)
                 ) { [weak self] chunk in
                     guard let self else { return }
                     var response = ShardRecords(
-                        target: replica.group, token: token, to: chunk.to, records: chunk.records)
+                        target: raft.store.group, token: token, to: chunk.to, records: chunk.records
+                    )
                     response.strain = context.times.strain
                     _ = receive(response)
                 }
@@ -106,7 +101,7 @@ final class ChunkedCopy {
 
     private func requestGrant() {
         guard grantRequest == nil else { return }
-        grantRequest = replica.disk.scheduler.request(.move) { [weak self] grant in
+        grantRequest = raft.disk.scheduler.request(.move) { [weak self] grant in
             self?.grantRequest = nil
             self?.advanceCopies(grant)
         }
@@ -124,8 +119,8 @@ final class ChunkedCopy {
     /// Logs a chunk: its records, then the command that moves the cursor behind them.
     private func install(_ response: ShardRecords, _ index: Int) {
         var chunk = chunks[index]
-        guard replica.isSound(response, asked: chunk.asked), !chunk.isLogged,
-            let owned = replica.store.state.shards[chunk.shard],
+        guard importer.isSound(response, asked: chunk.asked), !chunk.isLogged,
+            let owned = raft.store.state.shards[chunk.shard],
             case .importing(_, _, let cursor) = owned.phase, cursor == chunk.cursor
         else { return }
         let advance: Bytes
@@ -137,19 +132,19 @@ final class ChunkedCopy {
             }
             advance = try LogCommand.shard(
                 .advance(owned.shard.id, owned.shard.epoch, from: chunk.cursor, to: end)
-            ).encoded(for: replica.group, at: context.formatVersion)
+            ).encoded(for: raft.store.group, at: context.formatVersion)
         } catch {
             context.log.warning(
                 "a shard copy is delayed",
                 [
-                    LogField("shard", chunk.shard), LogField("group", replica.group),
+                    LogField("shard", chunk.shard), LogField("group", raft.store.group),
                     LogField("reason", error.message),
                 ])
-            return progress.hold(owned, for: .seconds(60))
+            return importer.progress.hold(owned, for: .seconds(60))
         }
         do throws(DatabaseError) {
-            for record in response.records { try replica.enqueueImport(record, owned) }
-            try replica.enqueue(unawaited: advance)
+            for record in response.records { try writes.enqueueImport(record, owned) }
+            try writes.enqueue(unawaited: advance)
         } catch {
             // Too much is waiting: the chunk comes again, and its records may come twice.
             return
@@ -159,24 +154,9 @@ final class ChunkedCopy {
             $0 + UInt64($1.routedKey.count + $1.body.count - 1)
         }
         chunk.records = UInt64(response.records.count)
-        replica.disk.scheduler.charge(
+        raft.disk.scheduler.charge(
             .move, bytes: Int(chunk.bytes), peer: PeerLoad(strain: response.strain))
         chunk.asked = context.now
         chunks[index] = chunk
-    }
-}
-
-extension GroupReplica: ChunkedCopyHost {
-    func continueChunkedCopy() {
-        guard chunkedCopy != nil || !store.imports.isEmpty else { return }
-        let copy =
-            chunkedCopy
-            ?? ChunkedCopy(self, context, progress: importProgress, archiveReads: node.archiveReads)
-        chunkedCopy = copy
-        copy.advanceCopies()
-    }
-
-    func passOverSource(asked: Instant, now: Instant) {
-        copies.passOverReplica(asked: asked, now: now)
     }
 }

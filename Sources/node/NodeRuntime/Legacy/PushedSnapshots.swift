@@ -94,7 +94,8 @@ final class PushedSnapshots {
 
     /// Throws `.malformed` for a snapshot that cannot be read.
     func receive(_ chunk: SnapshotChunk, from sender: NodeID) throws(DatabaseError) {
-        guard !replica.isFailed, chunk.to == replica.id, replica.isHeard(chunk.from, at: sender)
+        guard !replica.isFailed, chunk.to == replica.id,
+            replica.acceptSender(chunk.from, at: sender)
         else { return }
         // The sender repeats it for a while, and starts over later.
         guard replica.disk.lackOfSpace == nil else { return }
@@ -196,13 +197,5 @@ final class PushedSnapshots {
         context.metrics.snapshotsNotReceived.increment()
         replica.discardSnapshot(in: receiver.store)
         context.reportSoon()
-    }
-}
-
-extension GroupReplica: PushedSnapshotHost {
-    func makePushedSnapshots() -> PushedSnapshots {
-        let pushed = pushedSnapshots ?? PushedSnapshots(self, context, pulled: snapshots)
-        pushedSnapshots = pushed
-        return pushed
     }
 }

@@ -2,6 +2,7 @@
 
 import EventLoop
 import KVBase
+import Metrics
 import NodeCore
 import PubSubCore
 import QuorumCore
@@ -14,19 +15,31 @@ import WireProtocol
 
 /// Decodes the frames of one accepted connection, and dispatches each to the part of the node that handles it.
 final class InboundConnection: RPCConnectionDelegate {
-    private unowned let node: NodeServer
+    /// The parts that receive frames.
+    struct Handlers {
+        let services: ReplicaServices
+        let quorum: QuorumService
+        let hub: HubServer
+        let strainExchange: StrainExchange
+        let keyring: Keyring
+        let sendInventory: (RPCConnection) -> Void
+        let didClose: (InboundConnection) -> Void
+    }
+
+    private let handlers: Handlers
     private var session: RouterSession?
     /// These two come from the peer's hello, which is too large to be copied for each frame.
     private var role: Hello.Role?
     private var sender = NodeID.none
 
-    init(node: NodeServer) { self.node = node }
+    init(_ handlers: Handlers) { self.handlers = handlers }
 
     func connectionDidOpen(_ connection: RPCConnection) {
         guard let peer = connection.peer else { return }
         (role, sender) = (peer.role, peer.node)
         switch peer.role {
-        case .router, .operatorTool: session = node.openSession(connection)
+        case .router, .operatorTool:
+            session = handlers.services.leaderNotices.openSession(connection)
         case .node, .controller, .joiner: break
         }
     }
@@ -38,62 +51,71 @@ final class InboundConnection: RPCConnectionDelegate {
         switch (kind, role) {
         case (.requests, .router), (.requests, .operatorTool), (.quorumRequests, .router):
             guard let session else { return }
-            try node.intake.receiveRequests(&reader, isRaftGroup: kind == .requests, session)
+            try handlers.services.intake.receiveRequests(
+                &reader, isRaftGroup: kind == .requests, session)
         case (.quorumRequests, .node):
             guard sender != .none else { return }
             while !reader.isAtEnd {
-                node.quorum.receive(try QuorumRequest(from: &reader), for: .node(sender))
+                handlers.quorum.receive(try QuorumRequest(from: &reader), for: .node(sender))
             }
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
-                node.quorum.receive(try QuorumReply(from: &reader))
+                handlers.quorum.receive(try QuorumReply(from: &reader))
             }
         case (.writeInquiry, .router):
-            try node.respond(WriteInquiry(from: &reader), on: connection)
+            try handlers.services.leaderNotices.respond(WriteInquiry(from: &reader), on: connection)
         case (.hubInput, .router):
             guard let session else { return }
-            node.hub.receive(try HubInput(from: &reader), from: session)
+            handlers.hub.receive(try HubInput(from: &reader), from: session)
         case (.peerMessages, .node):
             guard sender != .none else { return }
             while !reader.isAtEnd {
                 let message = try PeerMessage(from: &reader)
-                node.receive(message, from: sender)
+                handlers.services.context.metrics.peerMessages.increment()
+                guard let replica = handlers.services.replicas[message.group],
+                    replica.id == message.to
+                else { continue }
+                replica.receive(message.message, from: message.from, node: sender)
             }
         case (.snapshotChunk, .node):
             guard sender != .none else { return }
             let chunk = try SnapshotChunk(from: &reader)
-            try node.replicas[chunk.group]?.makePushedSnapshots().receive(chunk, from: sender)
+            try handlers.services.replicas[chunk.group]?.makePushedSnapshots().receive(
+                chunk, from: sender)
         case (.snapshotAck, .node):
             let ack = try SnapshotAck(from: &reader)
-            node.replicas[ack.group]?.pushedSnapshots?.receive(ack)
+            handlers.services.replicas[ack.group]?.pushedSnapshots?.receive(ack)
         case (.shardRead, .node):
             guard let peer = connection.peer, peer.node != .none else { return }
-            node.shardReads.receive(
+            handlers.services.shardReads.receive(
                 ShardRead(
                     request: try ShardReadRequest(from: &reader), requester: peer.node,
-                    passesAll: peer.formatVersions == .first, came: node.now))
+                    passesAll: peer.formatVersions == .first, came: handlers.services.context.now))
         case (.shardRecords, .node):
             let records = try ShardRecords(from: &reader)
-            node.replicas[records.target]?.receive(records)
+            handlers.services.replicas[records.target]?.receive(records)
         case (.pullRequest, .node):
             guard sender != .none else { return }
-            node.transfers.server.serve(try PullRequest(from: &reader), for: sender, on: connection)
+            handlers.services.transfers.server.serve(
+                try PullRequest(from: &reader), for: sender, on: connection)
         case (.transferNotice, .node):
             guard sender != .none else { return }
-            try node.transfers.receive(notice: TransferMessage(from: &reader), from: sender)
+            try handlers.services.transfers.receive(
+                notice: TransferMessage(from: &reader), from: sender)
         case (.strain, .node):
             guard sender != .none else { return }
-            node.strainExchange.receive(try StrainReport(from: &reader), from: sender)
+            handlers.strainExchange.receive(try StrainReport(from: &reader), from: sender)
         case (.backupProgress, .node):
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }
-            node.backup.capture?.uploader.didStore(progress)
+            handlers.services.backup.capture?.uploader.didStore(progress)
         case (.holdingsRequest, .operatorTool):
             try check(.viewer, connection)
-            node.sendHoldings(to: connection)
+            handlers.sendInventory(connection)
         case (.scrubRequest, .operatorTool):
             try check(.operator, connection)
-            let disks = node.maintenance.scrubs.status(for: try ScrubRequest(from: &reader))
+            let disks = handlers.services.maintenance.scrubs.status(
+                for: try ScrubRequest(from: &reader))
             connection.send(.scrubStatus) { writer in
                 writer.write(list: disks) { writer, disk in disk.encode(into: &writer) }
             }
@@ -108,7 +130,7 @@ final class InboundConnection: RPCConnectionDelegate {
         _ role: OperatorRole, _ connection: RPCConnection
     ) throws(DatabaseError) {
         guard case .member(let identity) = connection.speaker else { return }
-        guard let own = node.keyring.state.role(of: identity), own >= role else {
+        guard let own = handlers.keyring.state.role(of: identity), own >= role else {
             throw DatabaseError(
                 .refused, "permission denied: \(identity) needs the role \(role.name)")
         }
@@ -116,9 +138,9 @@ final class InboundConnection: RPCConnectionDelegate {
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         if let session {
-            node.sessions.close(session)
-            node.hub.sessionDidClose(session)
+            handlers.services.intake.sessions.close(session)
+            handlers.hub.sessionDidClose(session)
         }
-        node.forget(self)
+        handlers.didClose(self)
     }
 }

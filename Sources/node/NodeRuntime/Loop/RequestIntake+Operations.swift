@@ -100,7 +100,7 @@ extension RequestIntake {
             return true
         }
         guard context.refusesRequests else { return replica.admit(operation, waiter) }
-        replica.respondNotLeader(waiter)
+        replica.raft.respondNotLeader(waiter)
         return true
     }
 

@@ -17,7 +17,7 @@ extension RequestIntake {
     }
 
     /// So many bytes count as a step: a large transaction brings no keys, and is decoded all the same.
-    fileprivate static let stepBytes = 4 << 10
+    static let stepBytes = 4 << 10
 
     var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
 
@@ -86,35 +86,11 @@ extension RequestIntake {
         let engine = replica.store.engine
         var wanted = WantedKeys()
         var budget = ReadAheadBudget(keys: readAheadCount(of: engine))
-        replica.gather(from: index, into: &wanted, &budget)
+        replica.applier.gather(from: index, into: &wanted, &budget)
         for other in others.prefix(readAheadMin)
-        where other.store.engine === engine && other.backlog.isDue {
-            other.gather(from: 0, into: &wanted, &budget)
+        where other.store.engine === engine && other.raft.backlog.isDue {
+            other.applier.gather(from: 0, into: &wanted, &budget)
         }
         readAhead(wanted, in: engine)
-    }
-}
-
-extension GroupReplica {
-    fileprivate func gather(
-        from index: Int, into wanted: inout WantedKeys, _ budget: inout ReadAheadBudget
-    ) {
-        let isAwaited = isAwaited
-        for entry in backlog.entries[index...] {
-            guard !budget.isSpent else { return }
-            var steps = 0
-            entry.payload.withUnsafeBytes { payload in
-                guard entry.kind == .command, var batch = try? CommandBatch(payload) else { return }
-                while steps < batch.count, let step = try? batch.next() {
-                    store.addKeysRead(applying: step, isAwaited: isAwaited, to: &wanted)
-                    steps += 1
-                }
-            }
-            steps = max(steps, entry.payload.count / RequestIntake.stepBytes)
-            guard wanted.endPart(if: { budget.admit(keys: $0, bytes: $1, steps: steps) }) else {
-                return
-            }
-            backlog.readAheadThrough = entry.index
-        }
     }
 }

@@ -1,8 +1,10 @@
 // Responses to requests and commands.
 
+import EventLoop
 import KVBase
 import NodeCore
 import ShardCore
+import SystemdSupport
 import WireProtocol
 
 /// Sends a response to the router, controller or quorum request that a `Waiter` stands for.
@@ -63,6 +65,9 @@ final class Responder {
         }
     }
 
+    /// Reports the success of a controller's command.
+    func finishCommand(_ waiter: Waiter) { controllers.finish(waiter, error: nil) }
+
     func respondNotLeader(_ waiter: Waiter, _ hint: LeaderHint) {
         if waiter.slot == Waiter.commandSlot {
             controllers.finish(
@@ -108,5 +113,44 @@ final class Responder {
         if !waiter.isTold { context.times.record(waiter, result) }
         observer?.didAnswer(waiter)
         session.respond(body)
+    }
+
+    /// Records the latency of this turn's responses, and logs the slow ones. Call at the end of a turn.
+    func measureResponses() {
+        let now = context.now
+        context.times.endTurn(at: now, busyNanoseconds: context.loop.busyNanoseconds)
+        let slowBound = context.times.slowBound
+        for run in context.times.runs {
+            let first = context.times.answered[run.lowerBound]
+            let took = first.waiter.age(at: now)
+            context.metrics.count(run.count, first.waiter.kind, first.result, took: took)
+            guard slowBound.isPassed(by: took) else { continue }
+            for request in context.times.answered[run] { logSlow(request, took: took) }
+        }
+        context.times.forgetTurn()
+    }
+
+    private func logSlow(_ request: AnsweredRequest, took: Nanoseconds) {
+        context.metrics.countSlow(request.waiter.kind)
+        func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
+            LogField("\(name)_ms", duration.count / 1_000_000)
+        }
+        func fields() -> [LogField] {
+            var fields = [
+                LogField("op", request.waiter.kind.name),
+                LogField("result", request.result.name), milliseconds("took", took),
+            ]
+            guard let stages = context.times.stages(of: request.waiter) else { return fields }
+            let received = Instant(nanoseconds: context.times.turnEnd.nanoseconds - took.count)
+            fields += [
+                LogField("group", stages.group),
+                milliseconds("propose", stages.proposed - received),
+                milliseconds("commit", stages.committed - stages.proposed),
+                milliseconds("wait", stages.applying - stages.committed),
+                milliseconds("apply", stages.applied - stages.applying),
+            ]
+            return fields
+        }
+        context.log.warning("slow request", fields(), event: .slowRequest)
     }
 }

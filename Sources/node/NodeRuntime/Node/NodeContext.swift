@@ -56,6 +56,12 @@ final class NodeContext {
     /// The finalized format version, as far as this node knows. The node writes no newer format. It never falls.
     var formatVersion: FormatVersion { cluster.formatVersions.onDisk.finalized }
 
+    /// Whether handovers may be applied. A peer may finalize their format version before this node hears of it, but not
+    /// before this node's disks are marked.
+    var allowsHandovers: Bool {
+        max(formatVersion, cluster.formatVersions.onDisk.mark ?? formatVersion) >= .handovers
+    }
+
     func hello(expects: NodeID = .none) -> Hello {
         Hello(
             role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,

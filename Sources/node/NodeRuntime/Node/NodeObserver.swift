@@ -14,14 +14,5 @@ protocol NodeObserver: AnyObject {
     /// These two cover routers' requests to groups with a leader, except reads that a lane answers.
     func didAccept(_ request: Waiter)
     func didAnswer(_ request: Waiter)
-    func didViolate(_ invariant: StaticString, at replica: GroupReplica)
-}
-
-extension GroupReplica {
-    /// Like `assert`, but the simulator also checks it in optimized builds.
-    @inline(__always)
-    func invariant(_ holds: @autoclosure () -> Bool, _ description: StaticString) {
-        guard let observer = node.observer else { return assert(holds(), "\(description)") }
-        if !holds() { observer.didViolate(description, at: self) }
-    }
+    func didViolate(_ invariant: StaticString, at replica: RaftDriver)
 }

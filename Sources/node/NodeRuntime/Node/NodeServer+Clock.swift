@@ -18,7 +18,7 @@ extension NodeServer {
         let wallClock = EventLoop.wallClockNanoseconds()
         let present = Instant(nanoseconds: context.clockOffset.reference(wallClock, at: now))
         let ahead = replicas.elements.filter(\.isLeader).compactMap { replica -> DatedAhead? in
-            let time = Instant(nanoseconds: replica.clock.floor.time) - present
+            let time = Instant(nanoseconds: replica.writes.clock.floor.time) - present
             return time > ClockOffset.bound ? DatedAhead(group: replica.group, time: time) : nil
         }
         return Array(ahead.sorted { $0.time > $1.time }.prefix(Self.datedAheadMax))

@@ -14,6 +14,8 @@ extension NodeServer: ControllerLinkDelegate {
         lifecycle.remindReplicas(Reminders(admission))
     }
 
+    func receive(_ message: NodeCommands) { commands.receive(message) }
+
     func didAnswer(refusal: String?) { controllers.didAnswer(refusal: refusal) }
 
     func receive(_ role: ControllerRole) {
@@ -22,7 +24,7 @@ extension NodeServer: ControllerLinkDelegate {
             formatVersions.finalized, closing: formatVersions.closing, term: formatVersions.term)
         markDisks()
         controllers.copyLimit.receive(role.copyRate, term: formatVersions.term)
-        applyCopyLimit()
+        diskSupervisor.applyCopyLimit()
     }
 
     /// Takes over the identity that a controller gave; durable before it is used.

@@ -9,13 +9,6 @@ import Threads
 import WireProtocol
 
 extension NodeServer {
-
-    /// A peer may finalize the version before this node hears of it, but not before this node's disks are marked.
-    var allowsHandovers: Bool {
-        max(formatVersion, context.cluster.formatVersions.onDisk.mark ?? formatVersion)
-            >= .handovers
-    }
-
     /// Writes to every disk that has not failed what was heard, for it counts from then on. What fails is
     /// tried again a second later.
     func markDisks() {

@@ -4,6 +4,7 @@
 import Daemon
 import EventLoop
 import KVBase
+import NodeCore
 import RPC
 import ReplicationCore
 import ShardCore
@@ -36,7 +37,7 @@ extension NodeServer {
             handOver(handable)
             publishStatus()
             context.refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
-            let isAnswered = !replicas.elements.contains(where: \.hasLoggedRequests)
+            let isAnswered = !replicas.elements.contains(where: \.writes.requests.hasLogged)
             guard context.refusesRequests && isAnswered || now - began >= Self.responseTime else {
                 return
             }

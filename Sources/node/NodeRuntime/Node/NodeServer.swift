@@ -1,5 +1,6 @@
 // A data-plane node: its replicas, its disks and its connections, on one event loop.
 
+import Configuration
 import Daemon
 import EventLoop
 import KVBase
@@ -24,9 +25,6 @@ final class NodeServer: LoopService {
     /// How often routers are told again who leads: a controller that lost sight of a leader has told
     /// them that there is no leader.
     static let reminderInterval = Nanoseconds.milliseconds(250)
-    static let unflushedBytesMax: UInt64 = 64 << 20
-    /// A replica that stopped may keep so much of its disk's log, for a version that can go on with it.
-    static let stoppedLogBytesMax: UInt64 = 1 << 30
 
     let context: NodeContext
     let status: NodeStatus
@@ -47,18 +45,13 @@ final class NodeServer: LoopService {
         context, replicas: replicas, disks: disks, changes: changes, garbage: maintenance.garbage,
         backup: backup, controllers: controllers, observer: observer
     ) { [unowned self] disk, store, restored in
-        GroupReplica(
-            node: self, disk: disk, store: store, restored: restored, seed: context.random.next(),
-            now: now)
+        GroupReplica(store, on: disk, restored: restored, services)
     }
-    /// The replicas that have something to propose or apply at the end of this turn.
-    var dirty: [GroupReplica] = []
-    /// The replicas that have more to apply than fits in a turn.
-    private var postponed: [GroupReplica] = []
+    private(set) lazy var commands = CommandRunner(services, lifecycle: lifecycle, quorum: quorum)
+    private let services: ReplicaServices
+    let diskSupervisor: DiskSupervisor
     /// It is lent to the store of one replica at a time.
     private let changes = EngineChanges()
-    @exclusivity(unchecked) var ticks: TickSchedule
-    var tickTimer: LoopTimer?
 
     private(set) var server: RPCServer?
     private var inbound: [InboundConnection] = []
@@ -67,7 +60,6 @@ final class NodeServer: LoopService {
     let responder: Responder
     let quorum: QuorumService
     let hub: HubServer
-    private(set) lazy var scripts = LuaEngine()
 
     let controllers: ControllerLinks
     let costs: RequestCosts
@@ -98,7 +90,6 @@ final class NodeServer: LoopService {
         limits.tuning.retainedBytesMax = settings.retainedBytes
         observer = environment.observer
         vitals = environment.vitals
-        ticks = TickSchedule(pauseMin: limits.tuning.tickInterval)
         let load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
         usage = UsageReporter(now: loop.now)
         self.status = status
@@ -159,12 +150,26 @@ final class NodeServer: LoopService {
         intake = RequestIntake(
             context, replicas: replicas, sessions: sessions, responder: responder, costs: costs,
             quorum: quorum, disks: disks, vitals: vitals, readers: readers, observer: observer)
+        diskSupervisor = DiskSupervisor(
+            context, disks: disks, replicas: replicas, controllers: controllers, backup: backup)
+        services = ReplicaServices(
+            context: context, replicas: replicas, intake: intake, controllers: controllers,
+            turns: TurnQueue(loop, replicas: replicas),
+            ticker: Ticker(loop, pauseMin: limits.tuning.tickInterval),
+            leaderNotices: LeaderNotices(
+                context: context, replicas: replicas, sessions: sessions, costs: costs),
+            diskSupervisor: diskSupervisor, maintenance: maintenance, backup: backup,
+            archiveReads: archiveReads, transfers: transfers, shardReads: shardReads,
+            scripts: SharedLuaEngine(), observer: observer)
         hook = { [unowned self] in endTurn() }
 
         for disk in disks {
             disk.attach(loop)
             disk.scheduler.setLimit(context.settings.copyBytesPerSecond)
-            disk.didFail = { [unowned self] in diskFailed($0) }
+            disk.didFail = { [unowned self] in diskSupervisor.didFail($0) }
+            disk.didBecomeDurable = { [replicas] group, id, ticket in
+                if let replica = replicas[group], replica.id == id { replica.didPersist(ticket) }
+            }
         }
         for lost in lostDisks {
             log.error(
@@ -194,11 +199,16 @@ final class NodeServer: LoopService {
         marks = loop.makeMailbox(capacity: 1) { [unowned self] results in
             for result in results { didMark(result) }
         }
+        let handlers = InboundConnection.Handlers(
+            services: services, quorum: quorum, hub: hub, strainExchange: strainExchange,
+            keyring: keyring,
+            sendInventory: { [unowned self] in sendHoldings(to: $0) },
+            didClose: { [unowned self] closed in inbound.removeAll { $0 === closed } })
         server = try RPCServer(
             transport: context.transport, address: context.settings.rpcAddress,
             hello: { [unowned self] in context.hello() },
             accept: { [unowned self] _ in
-                let connection = InboundConnection(node: self)
+                let connection = InboundConnection(handlers)
                 inbound.append(connection)
                 return connection
             })
@@ -216,13 +226,13 @@ final class NodeServer: LoopService {
         for replica in replicas.elements { replica.step(.restarted) }
         for disk in disks { disk.spills.start(on: disk, of: replicas, loop: loop) }
         publishStatus()
-        startTicks()
+        services.ticker.start { [unowned self] in tick() }
         loop.schedule(after: Self.heartbeatInterval, repeating: Self.heartbeatInterval) {
             [unowned self] in context.reportSoon()
         }
         loop.schedule(after: Self.reminderInterval, repeating: Self.reminderInterval) {
             [unowned self] in
-            remindRouters()
+            services.leaderNotices.remindRouters()
             hub.checkLeadership()
         }
         loop.schedule(after: LatencyWindow.slice, repeating: LatencyWindow.slice) {
@@ -243,10 +253,11 @@ final class NodeServer: LoopService {
         }
     }
 
-    func receive(_ message: PeerMessage, from sender: NodeID) {
-        metrics.peerMessages.increment()
-        guard let replica = replicas[message.group], replica.id == message.to else { return }
-        replica.receive(message.message, from: message.from, node: sender)
+    /// Applies the settings that may change while the node runs.
+    func reload(_ wanted: Settings) {
+        context.settings.follow(wanted)
+        context.times.slowBound.duration = context.settings.slowRequest
+        diskSupervisor.applyCopyLimit()
     }
 
     // MARK: The turn
@@ -255,15 +266,14 @@ final class NodeServer: LoopService {
         intake.readDeferredFrames()
         // Proposing and applying may dirty replicas again (a group of one commits on its own).
         var rounds = 0
-        while !dirty.isEmpty || shardReads.hasOwnResponses, rounds < 16 {
+        while !services.turns.isEmpty || shardReads.hasOwnResponses, rounds < 16 {
             shardReads.deliverOwnResponses()
-            var batch: [GroupReplica] = []
-            swap(&batch, &dirty)
+            let batch = services.turns.removeAll()
             for (index, replica) in batch.enumerated() {
-                replica.isDirty = false
+                replica.raft.isDirty = false
                 replica.propose()
                 replica.applyCommitted(before: batch[(index + 1)...])
-                replica.continueTransactions()
+                replica.importer.continueTransactions()
             }
             rounds += 1
         }
@@ -276,41 +286,29 @@ final class NodeServer: LoopService {
         }
         context.shares = TurnShares()
         intake.laneScheduler.endTurn()
-        measureResponses()
+        responder.measureResponses()
         sessions.flush()
         context.peers.flush()
     }
 
-    /// Lets a replica go on applying in the next turn, after whatever else has arrived.
-    func postpone(_ replica: GroupReplica) {
-        if postponed.isEmpty {
-            loop.schedule(after: .zero) { [unowned self] in
-                var batch: [GroupReplica] = []
-                swap(&batch, &postponed)
-                // Another one is first each time: that one may use up what they share of the turn.
-                batch.append(batch.removeFirst())
-                let others = exchange(&dirty, with: [])
-                for replica in others { replica.isDirty = false }
-                for replica in batch { replica.resumeApplying() }
-                for replica in others { replica.markDirty() }
-            }
-        }
-        if !postponed.contains(where: { $0 === replica }) { postponed.append(replica) }
+    /// Returns when the next tick has work. Maintenance takes a step with each tick, and the first tick after it has begun
+    /// notices it.
+    private func tick() -> Instant {
+        status.countTick()
+        diskSupervisor.probe()
+        let now = now
+        for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
+        diskSupervisor.tick()
+        quorum.tick(lifecycle.rollbackGuard)
+        maintenance.garbage.step(isBackupRecovering: backup.capture?.uploader.isRecovering == true)
+        guard !replicas.hasOwners, maintenance.garbage.isEmpty else { return .origin }
+        return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
     }
 
     private func everySecond() {
-        for disk in disks where disk.failure == nil {
-            disk.measure()
-            if !context.isStopping { disk.spills.enforceLimits(on: disk, of: replicas) }
-            disk.reclaimIfDue()
-            disk.relieveTree()
-            maintenance.tombstones.resume(on: disk)
-            if let warning = disk.log.takeWarning() { log.warning(warning) }
-            if disk.engineFigures.unflushedBytes > Self.unflushedBytesMax { checkpoint(disk) }
-        }
+        diskSupervisor.maintain(resuming: maintenance.tombstones)
         for replica in replicas.elements {
-            replica.settledWrites.age(at: now)
-            replica.respondOverdue()
+            replica.writes.expire()
             if replica.disk.isSpent, replica.holdsDroppedTable {
                 replica.disk.releaseReserves()
             }
@@ -329,33 +327,6 @@ final class NodeServer: LoopService {
         publishStatus()
     }
 
-    func checkpoint(_ disk: Disk) {
-        disk.checkpoint(
-            replicas.elements.filter { $0.disk === disk && !$0.isFailed },
-            backedUp: backup.capture?.uploader.neededLog(at: now))
-        guard disk.failure == nil, disk.log.bytesSinceOldestNeeded > Self.stoppedLogBytesMax
-        else { return }
-        for replica in replicas.elements where replica.disk === disk && replica.isFailed {
-            guard disk.log.giveUp(group: replica.group, committed: replica.committedElsewhere)
-            else { continue }
-            log.warning(
-                "discarding the log of a stopped replica to free disk space: other replicas have it",
-                [LogField("group", replica.group), LogField("path", disk.path)])
-        }
-    }
-
-    private func diskFailed(_ disk: Disk) {
-        guard let error = disk.failure else { return }
-        log.error(
-            "disk failed: its replicas stop until the node is restarted",
-            [LogField("path", disk.path), LogField("reason", error.message)], event: .diskFailed)
-        // What a scrub found in the log is counted as that.
-        let isInLog = if case .damaged(_, inLog: true) = disk.scrub.outcome { true } else { false }
-        if error.fault == .damaged, !isInLog { metrics.engineChecksumFailures.increment() }
-        for replica in replicas.elements where replica.disk === disk { replica.fail(error) }
-        context.reportSoon()
-    }
-
     private func peerLost(_ peer: NodeID, _ reason: DatabaseError?) {
         controllers.reportUnreachable(peer)
         quorum.antiEntropy.didLose(peer)
@@ -366,11 +337,8 @@ final class NodeServer: LoopService {
         }
     }
 
-    func forget(_ connection: InboundConnection) { inbound.removeAll { $0 === connection } }
-
-    /// Replicas refer to the node, so a process that outlives the node calls this after `close`.
+    /// Replicas and their registry refer to each other, so a process that outlives the node calls this after `close`.
     func releaseReplicas() {
-        (dirty, postponed) = ([], [])
         replicas.removeAll()
         maintenance.garbage.removeAll()
     }

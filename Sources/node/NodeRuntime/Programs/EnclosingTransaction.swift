@@ -21,10 +21,11 @@ struct EnclosingTransaction {
 
     var byteCount: Int { request.count }
 
-    /// False if it has to wait, as in `takeUpdate`. `keyHashes`: of the storage keys that the program has read.
+    /// Queues the transaction, or returns false if it must wait. `keyHashes` are the hashes of the storage keys that the
+    /// program has read.
     func log(
         _ output: ProgramRunner.Output, keyHashes: [UInt64], for waiter: Waiter,
-        at replica: GroupReplica
+        to writes: WritePipeline, at now: Instant
     ) throws(DatabaseError) -> Bool {
         // The program has checked the room for its effects. Their size only limits the reads that wait for them.
         var demand = WriteDemand()
@@ -35,9 +36,9 @@ struct EnclosingTransaction {
         }
         return try Self.decode(replacingProgram(with: output)) {
             (operation, transaction) throws(DatabaseError) in
-            try replica.log(
+            try writes.log(
                 operation, transaction, waiter,
-                lookingUntil: replica.node.now + TurnShares.engineShare, programKeys: keys)
+                lookingUntil: now + TurnShares.engineShare, programKeys: keys)
         }
     }
 

@@ -42,10 +42,14 @@ final class ProgramQueue {
 
     @exclusivity(unchecked) private(set) var unapplied = UnappliedEffects()
     @exclusivity(unchecked) private(set) var former = FormerRecords()
-    @exclusivity(unchecked) private(set) var reservations = KeyReservations()
-    let splitCheck = SplitCheck()
+    private let splitCheck = SplitCheck()
 
-    private unowned let replica: GroupReplica
+    private let raft: RaftDriver
+    private let context: NodeContext
+    private let writes: WritePipeline
+    private let importer: ShardImporter
+    private let intake: RequestIntake
+    private let scripts: SharedLuaEngine
     private var jobs: [Job] = []
     private var jobBytes = 0
     private var blocked = BlockedClients<Waiter>()
@@ -56,15 +60,24 @@ final class ProgramQueue {
     private var unknownThrough = LogPosition()
     private var isPolling = false
 
-    init(_ replica: GroupReplica) { self.replica = replica }
-
-    private var node: NodeServer { replica.node }
+    init(
+        _ raft: RaftDriver, writes: WritePipeline, importer: ShardImporter, intake: RequestIntake,
+        scripts: SharedLuaEngine
+    ) {
+        (self.raft, context, self.writes) = (raft, raft.context, writes)
+        (self.importer, self.intake, self.scripts) = (importer, intake, scripts)
+    }
 
     var hasWaiting: Bool { !jobs.isEmpty }
 
-    var knowsUnapplied: Bool {
-        unknownThrough.term != replica.core.term
-            || replica.store.state.applied.index >= unknownThrough.index
+    private var knowsUnapplied: Bool {
+        unknownThrough.term != raft.core.term
+            || raft.store.state.applied.index >= unknownThrough.index
+    }
+
+    /// Throws if the shard must not be split, because it has pages of collections or may get some.
+    func checkSplit(of shard: ShardID) throws(DatabaseError) {
+        try splitCheck.check(shard, of: raft, unapplied: knowsUnapplied ? unapplied : nil)
     }
 
     // MARK: Events
@@ -73,25 +86,25 @@ final class ProgramQueue {
         _ operation: ClientOperation, _ waiter: Waiter,
         within transaction: EnclosingTransaction? = nil
     ) throws(DatabaseError) {
-        guard node.formatVersion >= .programs else {
+        guard context.formatVersion >= .programs else {
             throw DatabaseError(
                 .unavailable,
                 "this command requires cluster format version 6: see kvctl upgrade status")
         }
-        guard jobBytes <= Self.bytesMax else { throw replica.queueIsFull() }
+        guard jobBytes <= Self.bytesMax else { throw writes.queueIsFull() }
         var waiter = waiter
-        if waiter.acks == .all { try replica.checkVoters() } else { waiter.acks = .majority }
+        if waiter.acks == .all { try writes.checkVoters() } else { waiter.acks = .majority }
         let job = Job(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
             number: operation.number, program: try Program(operation.value),
-            transaction: transaction, waiter: waiter, seed: node.context.random.next(),
-            deadline: node.now + ShardCopies.operationWait)
+            transaction: transaction, waiter: waiter, seed: context.random.next(),
+            deadline: context.now + ShardCopies.operationWait)
         guard transaction == nil || job.program.isTransaction else {
             throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
         }
         jobs.append(job)
         jobBytes += job.byteCount
-        replica.markDirty()
+        raft.markDirty()
     }
 
     /// `changedState`: shards may have left, so blocked clients look again.
@@ -101,24 +114,24 @@ final class ProgramQueue {
                 respond(to: restarted(waiter), with: ProgramResult())
             }
         }
-        let applied = replica.store.state.applied.index
+        let applied = raft.store.state.applied.index
         unapplied.didApply(through: applied)
-        reservations.didApply(through: applied)
-        if replica.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
-        if hasWaiting { replica.markDirty() }
+        writes.reservations.didApply(through: applied)
+        if raft.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
+        if hasWaiting { raft.markDirty() }
     }
 
     /// False if the response is not for a program.
     func receive(_ response: ShardRecords) -> Bool {
         guard let asked = former.asked(response.token) else { return false }
-        guard replica.isSound(response, asked: asked) else {
+        guard importer.isSound(response, asked: asked) else {
             // Usually the replica has yet to apply the fence. The next poll asks again.
             former.fail(response.token)
             return true
         }
         former.finish(with: response)
         sendFetches()
-        replica.markDirty()
+        raft.markDirty()
         return true
     }
 
@@ -127,10 +140,12 @@ final class ProgramQueue {
         let waiters =
             jobs.map(\.waiter) + results.map(\.waiter) + blocked.removeAll().map(restarted)
         (jobs, jobBytes, results, resultBytes) = ([], 0, [], 0)
-        (unapplied, former, reservations) = (UnappliedEffects(), FormerRecords(), KeyReservations())
+        (unapplied, former, writes.reservations) = (
+            UnappliedEffects(), FormerRecords(), KeyReservations()
+        )
         unknownThrough = LogPosition(
-            index: replica.core.lastPosition.index, term: replica.core.term)
-        for waiter in waiters { replica.respondNotLeader(waiter) }
+            index: raft.core.lastPosition.index, term: raft.core.term)
+        for waiter in waiters { raft.respondNotLeader(waiter) }
     }
 
     // MARK: Evaluating
@@ -138,17 +153,17 @@ final class ProgramQueue {
     /// Must be followed by the proposal, with the same `wallClock`: then no entry before the effects has a later time
     /// than the programs saw, and nothing that a reader found expired comes back.
     func evaluate(wallClock: UInt64) {
-        let isStateKnown = knowsUnapplied && !replica.requests.hasCommands
-        let end = node.context.shares.programs.end(from: node.now)
+        let isStateKnown = knowsUnapplied && !writes.requests.hasCommands
+        let end = context.shares.programs.end(from: context.now)
         var isOutOfTime = false
         var waiting: [Job] = []
-        reservations.beginRound()
+        writes.reservations.beginRound()
         for var job in exchange(&jobs, with: []) {
             // An error of the engine can end the replica at once.
-            isOutOfTime = isOutOfTime || node.now > end || replica.isFailed
+            isOutOfTime = isOutOfTime || context.now > end || raft.isFailed
             if isOutOfTime || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
                 waiting.append(job)
-                reservations.reserve(job.reservation)
+                writes.reservations.reserve(job.reservation)
             }
             if unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
                 || results.count >= RequestQueue.entryOperationsMax
@@ -158,30 +173,30 @@ final class ProgramQueue {
         }
         logStaged()
         jobs = waiting
-        guard !replica.isFailed else { return abandon() }
+        guard !raft.isFailed else { return abandon() }
         jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
-        if isOutOfTime { node.postpone(replica) }
+        if isOutOfTime { raft.postpone() }
         if hasWaiting { pollSoon() }
     }
 
     /// False if the job must wait.
     private func attempt(_ job: inout Job, wallClock: UInt64, isStateKnown: Bool) -> Bool {
-        guard let session = node.sessions[job.waiter] else { return true }
+        guard let session = intake.sessions[job.waiter] else { return true }
         do throws(DatabaseError) {
-            let owned = try replica.store.state.owned(job.shard, job.epoch)
-            guard node.now < job.deadline else {
+            let owned = try raft.store.state.owned(job.shard, job.epoch)
+            guard context.now < job.deadline else {
                 throw DatabaseError(
                     .unavailable,
                     "the command waited too long for earlier writes, the disk or a moving shard"
                 )
             }
-            guard !session.isCongested, job.notBefore <= node.now,
+            guard !session.isCongested, job.notBefore <= context.now,
                 !job.misses.contains(where: { former.isFetching($0, of: owned) }),
-                !job.keyHashes.contains(where: replica.requests.isWritten)
+                !job.keyHashes.contains(where: writes.requests.isWritten)
             else { return false }
-            if job.code == .query, replica.core.canServeReads(at: node.now) {
+            if job.code == .query, raft.core.canServeReads(at: context.now) {
                 let view = ShardView(
-                    owned, .applied, of: replica, wallClock: wallClock, seed: job.seed)
+                    owned, .applied, of: raft, writes, self, wallClock: wallClock, seed: job.seed)
                 guard let output = try run(&job, on: view, owned) else { return false }
                 if !output.hasUnloggedExpiry, output.effects.isEmpty {
                     count(output, of: job, in: owned)
@@ -189,12 +204,13 @@ final class ProgramQueue {
                     return true
                 }
             }
-            guard replica.core.canPropose else {
-                replica.respondNotLeader(job.waiter)
+            guard raft.core.canPropose else {
+                raft.respondNotLeader(job.waiter)
                 return true
             }
             guard isStateKnown, !isLogFull else { return false }
-            let view = ShardView(owned, .logged, of: replica, wallClock: wallClock, seed: job.seed)
+            let view = ShardView(
+                owned, .logged, of: raft, writes, self, wallClock: wallClock, seed: job.seed)
             guard let output = try run(&job, on: view, owned) else { return false }
             if let transaction = job.transaction {
                 return try log(output, of: job, on: view, in: owned, within: transaction)
@@ -205,28 +221,28 @@ final class ProgramQueue {
                 try stage(output, of: job, in: owned)
             }
         } catch {
-            replica.refuse(job.waiter, error)
+            raft.refuse(job.waiter, error)
         }
         return true
     }
 
     private var isLogFull: Bool {
-        replica.requests.unloggedBytes >= RequestQueue.unloggedBytesMax / 2
-            || !replica.requests.isEmpty
-                && replica.disk.allowance.isUsedUp(
-                    unstaged: replica.requests.unloggedBytes, at: node.now)
+        writes.requests.unloggedBytes >= RequestQueue.unloggedBytesMax / 2
+            || !writes.requests.isEmpty
+                && raft.disk.allowance.isUsedUp(
+                    unstaged: writes.requests.unloggedBytes, at: context.now)
     }
 
     /// Nil if the job must wait for what it ran into.
     private func run(_ job: inout Job, on view: ShardView, _ owned: OwnedShard)
         throws(DatabaseError) -> ProgramRunner.Output?
     {
-        let clock = node.vitals.threadClock
+        let clock = intake.vitals.threadClock
         let start = clock()
-        let output = try ProgramRunner.run(job.program, on: view, scripts: node.scripts)
+        let output = try ProgramRunner.run(job.program, on: view, scripts: scripts.engine)
         let time = clock() - start
         job.cpuTime = job.cpuTime + time
-        node.costs.charge(time, to: [owned], group: replica.group, for: job.waiter)
+        intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
         job.misses = []
         if !view.misses.keys.isEmpty {
             let bytes = job.readAhead.take(after: view.misses)
@@ -234,37 +250,36 @@ final class ProgramQueue {
             sendFetches()
         }
         guard output == nil else { return output }
-        if view.isDelayed { job.notBefore = node.now + Self.pollInterval }
+        if view.isDelayed { job.notBefore = context.now + Self.pollInterval }
         job.keyHashes = view.hasPendingWrite ? view.keyHashes : []
         job.reservation.add(job.keyHashes)
         return nil
     }
 
     private func sendFetches() {
-        let (node, group) = (node, replica.group)
+        let (context, group) = (context, raft.store.group)
         while let request = former.nextRequest(
-            for: group, now: node.now, token: { node.context.random.next() })
+            for: group, now: context.now, token: { context.random.next() })
         {
-            replica.ask(request)
+            importer.ask(request)
         }
     }
 
     private func pollSoon() {
         guard !isPolling else { return }
         isPolling = true
-        node.loop.schedule(after: Self.pollInterval) { [weak replica] in
-            guard let replica, !replica.isFailed else { return }
-            replica.programs.poll()
+        context.loop.schedule(after: Self.pollInterval) { [weak self] in
+            if self?.raft.isFailed == false { self?.poll() }
         }
     }
 
     private func poll() {
         isPolling = false
-        let now = node.now
+        let now = context.now
         if let asked = former.expireSilent(at: now) {
-            replica.copies.passOverReplica(asked: asked, now: now)
+            importer.passOverSource(asked: asked, now: now)
         }
-        if hasWaiting { replica.markDirty() }
+        if hasWaiting { raft.markDirty() }
     }
 
     private func count(_ output: ProgramRunner.Output, of job: Job, in owned: OwnedShard) {
@@ -272,30 +287,30 @@ final class ProgramQueue {
         let sent = result.replies.reduce(0) { $0 + $1.count }
         for key in output.keys {
             key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
-                replica.counter.count(
+                writes.counter.count(
                     owned, routedKey: routedKey, isWrite: job.code.isWrite,
                     bytes: job.program.commands.count / share, job.waiter)
             }
         }
-        replica.counter.countResponse(bytes: sent, owned, job.waiter)
-        node.costs.load.add(bytes: sent, to: owned, group: replica.group)
+        writes.counter.countResponse(bytes: sent, owned, job.waiter)
+        intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
         for (index, run) in output.runs.enumerated() {
             let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
-            node.costs.commandCosts.add(
+            intake.costs.commandCosts.add(
                 CommandCosts.Call(
                     name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
             guard index < output.keys.count else { continue }
             output.keys[index].withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
-                node.costs.load.sample($0, of: owned, group: replica.group, time: time)
+                intake.costs.load.sample($0, of: owned, group: raft.store.group, time: time)
             }
         }
     }
 
     private func respond(to waiter: Waiter, with result: ProgramResult) {
         result.encode().withUnsafeBytes {
-            node.responder.reply(waiter, flags: [], sequencer: .zero, payload: $0)
+            intake.responder.reply(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }
 
@@ -318,7 +333,8 @@ final class ProgramQueue {
             announce(effect, in: owned)
         }
         var writer = ByteWriter()
-        writer.writeResult(result, group: replica.group, job.shard, job.epoch, number: job.number)
+        writer.writeResult(
+            result, group: raft.store.group, job.shard, job.epoch, number: job.number)
         resultBytes += writer.count
         results.append((writer.take(), job.waiter))
         count(output, of: job, in: owned)
@@ -331,10 +347,12 @@ final class ProgramQueue {
     ) throws(DatabaseError) -> Bool {
         // The program may have read what is staged.
         logStaged()
-        guard try transaction.log(output, keyHashes: view.keyHashes, for: job.waiter, at: replica)
+        guard
+            try transaction.log(
+                output, keyHashes: view.keyHashes, for: job.waiter, to: writes, at: context.now)
         else { return false }
-        let entry = replica.lastQueuedEntry
-        reservations.didLogTransaction(using: view.keyHashes, in: entry)
+        let entry = writes.lastQueuedEntry
+        writes.reservations.didLogTransaction(using: view.keyHashes, in: entry)
         for effect in output.effects { announce(effect, in: owned) }
         if output.effects.contains(where: { $0.value?.kind == .page }) {
             unapplied.recordPages(of: owned.shard.table, in: entry)
@@ -345,7 +363,7 @@ final class ProgramQueue {
 
     /// Tells the split check, watches and blocked clients about an effect that will be logged.
     private func announce(_ effect: ProgramEffect, in owned: OwnedShard) {
-        let (table, store) = (owned.shard.table, replica.store)
+        let (table, store) = (owned.shard.table, raft.store)
         if effect.value?.kind == .page { splitCheck.didStagePage(in: owned.shard.id) }
         guard !blocked.isEmpty || !store.absenceWatches.isEmpty,
             !effect.key.bytes.withUnsafeBytes(ReservedKey.isReserved)
@@ -363,16 +381,16 @@ final class ProgramQueue {
     /// Effects and results share one entry, so a successor has both or neither.
     private func logStaged() {
         guard !results.isEmpty else { return }
-        let entry = replica.requests.beginEntry(after: replica.core.lastPosition.index)
+        let entry = writes.beginEntry()
         var writer = ByteWriter()
         for record in unapplied.takeStaged(for: entry) {
             writer.removeAll()
             writer.writeEffect(
-                record.value, of: record.key, group: replica.group, record.shard, record.epoch)
-            writer.bytes.withUnsafeBytes { replica.requests.extendEntry($0, .noOne) }
+                record.value, of: record.key, group: raft.store.group, record.shard, record.epoch)
+            writes.extendEntry(writer.bytes, .noOne)
         }
         for (operation, waiter) in exchange(&results, with: []) {
-            operation.withUnsafeBytes { replica.requests.extendEntry($0, waiter) }
+            writes.extendEntry(operation, waiter)
         }
         resultBytes = 0
     }
@@ -385,19 +403,18 @@ final class ProgramQueue {
             return respond(to: job.waiter, with: ProgramResult())
         }
         let id = blocked.add(job.waiter, wait, in: owned.shard.table, since: blocking.since)
-        node.loop.schedule(after: min(blocking.duration, Self.blockingMax)) { [weak replica] in
-            guard let programs = replica?.programs, let waiter = programs.blocked.remove(id)
-            else { return }
+        context.loop.schedule(after: min(blocking.duration, Self.blockingMax)) { [weak self] in
+            guard let self, let waiter = blocked.remove(id) else { return }
             var result = ProgramResult()
             result.ending = .blocked(retry: [])
-            programs.respond(to: programs.restarted(waiter), with: result)
+            respond(to: restarted(waiter), with: result)
         }
     }
 
     /// Time spent blocked is not latency.
     private func restarted(_ waiter: Waiter) -> Waiter {
         var waiter = waiter
-        waiter.received = node.now.microseconds
+        waiter.received = context.now.microseconds
         return waiter
     }
 }

@@ -27,7 +27,8 @@ final class ShardView: ProgramHost {
     private(set) var hasPendingWrite = false
     private(set) var misses = RecordMisses()
 
-    private let replica: GroupReplica
+    private let raft: RaftDriver
+    private let writes: WritePipeline
     private let programs: ProgramQueue
     private let owned: OwnedShard
     private let basis: Basis
@@ -39,32 +40,32 @@ final class ShardView: ProgramHost {
 
     /// `seed` must be the same for each attempt, or a repeat would miss other records.
     init(
-        _ owned: OwnedShard, _ basis: Basis, of replica: GroupReplica, wallClock: UInt64,
+        _ owned: OwnedShard, _ basis: Basis, of raft: RaftDriver, _ writes: WritePipeline,
+        _ programs: ProgramQueue, wallClock: UInt64,
         seed: UInt64
     ) {
-        self.replica = replica
+        (self.raft, self.writes, self.programs) = (raft, writes, programs)
         self.owned = owned
         self.basis = basis
         self.wallClock = wallClock
-        now = Timestamp(milliseconds: max(replica.clock.floor.time, wallClock) / 1_000_000)
-        programs = replica.programs
-        began = replica.node.now
+        now = Timestamp(milliseconds: max(writes.clock.floor.time, wallClock) / 1_000_000)
+        began = raft.context.now
         generator = SeededRandom(seed: seed)
     }
 
-    var loggedTime: Timestamp { basis == .applied ? Timestamp(replica.store.state.floor) : now }
+    var loggedTime: Timestamp { basis == .applied ? Timestamp(raft.store.state.floor) : now }
     var partitioning: Partitioning { owned.partitioning }
     var allowsPages: Bool { owned.hasWholeSlots }
-    var allowsLargeFields: Bool { replica.node.formatVersion >= .largeFields }
-    var lackOfSpace: DatabaseError? { replica.disk.lackOfSpace }
+    var allowsLargeFields: Bool { raft.context.formatVersion >= .largeFields }
+    var lackOfSpace: DatabaseError? { raft.disk.lackOfSpace }
     /// The loop has waited long enough for the disk. The next attempt finds what this one has read in the caches.
     private(set) var isDelayed = false
     var isObstructed: Bool { hasPendingWrite || !misses.keys.isEmpty || isDelayed }
-    var elapsed: Nanoseconds { replica.node.now - began }
+    var elapsed: Nanoseconds { raft.context.now - began }
 
     func nextRandom() -> UInt64 { generator.next() }
 
-    func nextSequencer() -> Sequencer { replica.clock.issue(1, wallClock: wallClock) }
+    func nextSequencer() -> Sequencer { writes.clock.issue(1, wallClock: wallClock) }
 
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer? {
         guard basis == .applied || programs.unapplied[.init(owned.shard.table, key)] == nil else {
@@ -83,9 +84,9 @@ final class ShardView: ProgramHost {
         try locate(key.bytes)
         if basis == .logged {
             if !key.bytes.withUnsafeBytes(ReservedKey.isReserved) {
-                let hash = stableHash(replica.store.key.bytes)
+                let hash = stableHash(raft.store.key.bytes)
                 keyHashes.append(hash)
-                if replica.requests.isWritten(hash) { hasPendingWrite = true }
+                if writes.requests.isWritten(hash) { hasPendingWrite = true }
             }
             if let value = programs.unapplied[.init(owned.shard.table, key)] { return value }
         }
@@ -96,7 +97,7 @@ final class ShardView: ProgramHost {
 
     func expectPages(from key: HashedBytes) {
         guard owned.isImporting, (try? locate(key.bytes)) != nil else { return }
-        let routedKey = replica.store.key.routedKey
+        let routedKey = raft.store.key.routedKey
         if !owned.isFinal(routedKey) { misses.expect(firstPage: Bytes(routedKey)) }
     }
 
@@ -104,19 +105,19 @@ final class ShardView: ProgramHost {
         let key = UnappliedEffects.Key(owned.shard.table, HashedBytes(watched.key))
         guard programs.unapplied[key] == nil else { return false }
         try locate(watched.key)
-        let hash = stableHash(replica.store.key.bytes)
+        let hash = stableHash(raft.store.key.bytes)
         if let found = try stored(), now <= found.value.deadline {
             return found.sequencer == watched.sequencer
         }
         return watched.sequencer == .zero
-            || replica.store.absenceWatches.isValid(watched.sequencer, for: hash, in: owned) { _ in
+            || raft.store.absenceWatches.isValid(watched.sequencer, for: hash, in: owned) { _ in
                 false
             }
     }
 
     private func locate(_ key: Bytes) throws(DatabaseError) {
         try key.withRawBytes { (key) throws(DatabaseError) in
-            try replica.store.key.set(replica.store.id, owned, key)
+            try raft.store.key.set(raft.store.id, owned, key)
         }
     }
 
@@ -126,14 +127,14 @@ final class ShardView: ProgramHost {
             isDelayed = true
             throw DatabaseError(.unavailable, "the disk is slow")
         }
-        let (key, start) = (replica.store.key, replica.node.now)
+        let (key, start) = (raft.store.key, raft.context.now)
         defer {
-            let took = replica.node.now - start
+            let took = raft.context.now - start
             if took > Self.warmLookupMax { diskWait = diskWait + took }
         }
         var version: RecordVersion?
         var value: NewValue?
-        let isValid = try replica.store.engine.get(key.bytes) { bytes in
+        let isValid = try raft.store.engine.get(key.bytes) { bytes in
             guard let bytes else { return true }
             guard let record = StoredRecord(bytes) else { return false }
             (version, value) = (record.version, record.isTombstone ? nil : NewValue(record.value))

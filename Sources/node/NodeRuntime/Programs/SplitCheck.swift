@@ -20,14 +20,17 @@ final class SplitCheck {
 
     func didStagePage(in shard: ShardID) { search.didStagePage(in: shard) }
 
-    func check(_ shard: ShardID, of replica: GroupReplica) throws(DatabaseError) {
+    /// `unapplied` holds the effects of programs that are logged but not applied, and is nil while they are unknown.
+    func check(_ shard: ShardID, of replica: RaftDriver, unapplied: UnappliedEffects?)
+        throws(DatabaseError)
+    {
         guard let owned = replica.store.state.shards[shard], owned.partitioning == .range,
             owned.shard.range == .all
         else { return }
-        guard replica.programs.knowsUnapplied else {
+        guard let unapplied else {
             throw DatabaseError(.unavailable, "other commands are in progress; try again")
         }
-        guard !replica.programs.unapplied.hasPages(of: owned.shard.table),
+        guard !unapplied.hasPages(of: owned.shard.table),
             try !hasStoredPages(owned, of: replica)
         else {
             throw DatabaseError(
@@ -37,17 +40,17 @@ final class SplitCheck {
         }
     }
 
-    private func hasStoredPages(_ owned: OwnedShard, of replica: GroupReplica)
+    private func hasStoredPages(_ owned: OwnedShard, of replica: RaftDriver)
         throws(DatabaseError) -> Bool
     {
         let (shard, term) = (owned.shard, replica.core.term)
-        let end = replica.node.now + Self.timeMax
+        let end = replica.context.now + Self.timeMax
         repeat {
             let range = search.remainingRange(of: shard.id, shard.epoch, in: term)
             let (keys, next) = try replica.store.pageKeys(in: range, of: owned, countMax: 1)
             guard keys.isEmpty, let next else { return !keys.isEmpty }
             search.didSearch(shard.id, shard.epoch, in: term, below: next)
-        } while replica.node.now <= end
+        } while replica.context.now <= end
         throw DatabaseError(.unavailable, "still searching the table for collections; try again")
     }
 }

@@ -121,7 +121,7 @@ final class QuorumService {
         guard let owned = replica.store.state.shards[request.shard] else { return }
         func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
             key.withUnsafeBytes {
-                replica.counter.count(
+                replica.writes.counter.count(
                     owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes, .noOne)
             }
         }
@@ -131,7 +131,7 @@ final class QuorumService {
         where antiEntropy.isAssigned(request.shard):
             count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
         case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
-        case .page: replica.counter.countList([owned], from: [], .noOne)
+        case .page: replica.writes.counter.countList([owned], from: [], .noOne)
         default: break
         }
     }
@@ -143,7 +143,7 @@ final class QuorumService {
         step.encode(for: replica.group, into: &writer)
         do throws(DatabaseError) {
             try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
-                try replica.enqueue(bytes, keyHash: nil, waiter: waiter)
+                try replica.writes.enqueue(bytes, keyHash: nil, waiter: waiter)
             }
         } catch {
             _ = removeWaiting(waiter)

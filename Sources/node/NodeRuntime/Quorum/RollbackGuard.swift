@@ -39,7 +39,7 @@ struct RollbackGuard {
                     + " this node until the replica is replaced",
                 [LogField("group", replica.group), LogField("reason", error.message)])
             replica.context.loop.schedule(after: .seconds(10)) {
-                if replica.node.replicas[replica.group] === replica { writeMarker(replica) }
+                if replica.services.replicas[replica.group] === replica { writeMarker(replica) }
             }
         }
     }

@@ -1,23 +1,22 @@
-// The way in for operations on records: what has to hold before one is logged or answered, and its
-// place among the others.
+// Decides which part of a replica handles a request.
 
 import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import WireProtocol
 
 extension GroupReplica {
-    /// Takes an operation of a router. Writes are logged with this turn's entry; reads are answered now,
-    /// or at their place between the writes of their key that are under way.
+    private var responder: Responder { services.intake.responder }
+
+    /// Admits an operation. Writes are logged with this turn's entry. Reads get their response now, or in order with the
+    /// pending writes of their key. Returns false if the operation must be retried, because too many responses wait.
     ///
-    /// Checks what can be checked now, so that a stale request costs no log entry; applying checks
-    /// again, since the group's state may change in between. False: enough answers wait, for the router's
-    /// connection or for a majority, and the operation has to come again.
+    /// A stale request is refused here, so that it costs no log entry. Applying checks again, since the group's state
+    /// may change in between.
     func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isRaftGroup else {
-            node.responder.reply(
+            responder.reply(
                 waiter,
                 error: DatabaseError(
                     .refused,
@@ -25,50 +24,50 @@ extension GroupReplica {
                 ))
             return true
         }
-        if operation.code.isProgram { return takeProgram(operation, waiter) }
+        if operation.code.isProgram { return admitProgram(operation, waiter) }
         guard operation.code.isWrite, !operation.flags.contains(.stale) else {
             return admitRead(operation, waiter)
         }
-        guard core.canPropose, !isTooMuch(operation) else {
-            respondNotLeader(waiter)
+        guard raft.core.canPropose, !writes.isLogSaturated(operation) else {
+            raft.respondNotLeader(waiter)
             return true
         }
-        if let number = operation.number, !number.isFor(core.term) {
-            node.responder.respondNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+        if let number = operation.number, !number.isFor(raft.core.term) {
+            responder.respondNotLeader(waiter, raft.leaderHint)
             return true
         }
-        return takeInOrder(operation, waiter)
+        return admitInOrder(operation, waiter)
     }
 
-    private func takeProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
-        if !isLeader || !(operation.number?.isFor(core.term) ?? true) {
-            node.responder.respondNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
+    private func admitProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+        if !isLeader || !(operation.number?.isFor(raft.core.term) ?? true) {
+            responder.respondNotLeader(waiter, raft.leaderHint)
         } else {
             // A program is counted when it runs, which is after its frame was timed.
             if let owned = store.state.shards[operation.shard] {
-                node.costs.addToBatch(
-                    counter.costRequest(owned, waiter), bytes: operation.value.count)
+                services.intake.costs.addToBatch(
+                    writes.counter.costRequest(owned, waiter), bytes: operation.value.count)
             }
             do throws(DatabaseError) { try programs.admit(operation, waiter) } catch {
-                refuse(waiter, error)
+                raft.refuse(waiter, error)
             }
         }
         return true
     }
 
-    /// For any thread, while the loop changes nothing.
+    /// How reads are served at this time. Any thread may call this while the loop changes nothing.
     func readAdmission(at now: Instant) -> ReadAdmission {
         let role: ReadAdmission.Role =
             if !isRaftGroup || isFailed || context.refusesRequests {
                 .unavailable
-            } else if core.canServeReads(at: now) {
-                .leaseholder(canPropose: core.canPropose)
-            } else if core.canPropose {
+            } else if raft.core.canServeReads(at: now) {
+                .leaseholder(canPropose: raft.core.canPropose)
+            } else if raft.core.canPropose {
                 .leader
             } else {
                 isLeader ? .suspendedLeader : .follower
             }
-        return ReadAdmission(role: role, hasFetches: !copies.fetches.isEmpty)
+        return ReadAdmission(role: role, hasFetches: importer.hasFetches)
     }
 
     private func admitRead(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
@@ -76,101 +75,98 @@ extension GroupReplica {
         let now = context.now
         let decision = readAdmission(at: now).decide(
             operation, key: store.key, locate: { try? store.locate(operation) },
-            hasPendingWrite: requests.isWritten(store.key),
-            hasUnconfirmedRead: node.responder.unconfirmed.hasRead(ofKey: operation.key))
+            hasPendingWrite: writes.requests.isWritten(store.key),
+            hasUnconfirmedRead: responder.unconfirmed.hasRead(ofKey: operation.key))
         switch decision {
-        case .notLeader: respondNotLeader(waiter)
-        case .stale: return takeStale(operation, waiter)
+        case .notLeader: raft.respondNotLeader(waiter)
+        case .stale: return records.readStale(operation, waiter)
         case .now(let owned):
             do throws(DatabaseError) {
-                guard try takeRead(operation, owned, waiter, isOrdered: false) else { return false }
-                counter.count(operation, owned, waiter)
+                guard try records.read(operation, owned, waiter, isOrdered: false) else {
+                    return false
+                }
+                writes.counter.count(operation, owned, waiter)
             } catch {
-                refuse(waiter, error)
+                raft.refuse(waiter, error)
             }
         case .ordered(let isLeased):
             var waiter = waiter
-            if let event = node.responder.unconfirmed.ask(
+            if let event = responder.unconfirmed.ask(
                 group, key: operation.key, isLeased: isLeased, &waiter)
             {
-                guard core.hasRoomForRead,
-                    node.responder.unconfirmed.byteCount <= UnconfirmedResponses.bytesMax
+                guard raft.core.hasRoomForRead,
+                    responder.unconfirmed.byteCount <= UnconfirmedResponses.bytesMax
                 else {
-                    node.responder.unconfirmed.withdraw(waiter)
+                    responder.unconfirmed.withdraw(waiter)
                     return false
                 }
                 step(event, at: now)
             }
-            return takeInOrder(operation, waiter)
+            return admitInOrder(operation, waiter)
         }
         return true
     }
 
-    private func takeInOrder(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+    private func admitInOrder(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         do throws(DatabaseError) {
-            if waiter.acks == .all { try checkVoters() }
+            if waiter.acks == .all { try writes.checkVoters() }
             // Routers send an operation on several keys only after the client's earlier writes to them are answered.
-            let isTaken =
+            let isAdmitted =
                 switch operation.code {
-                case .list: try serveList(operation, waiter: waiter)
-                case .transact: try takeTransaction(operation, waiter)
-                case .lookMany: try takeMultiKeyRead(operation, waiter)
-                default: try takeSingle(operation, waiter)
+                case .list: try lists.serveList(operation, waiter: waiter)
+                case .transact: try admitTransaction(operation, waiter)
+                case .lookMany: try records.readMany(operation, waiter)
+                default: try admitSingle(operation, waiter)
                 }
-            guard isTaken else {
-                node.responder.unconfirmed.withdraw(waiter)
+            guard isAdmitted else {
+                responder.unconfirmed.withdraw(waiter)
                 return false
             }
         } catch {
-            refuse(waiter, error)
+            raft.refuse(waiter, error)
         }
         return true
     }
 
-    /// The router keeps such a write, and tries again until its deadline. Each group gets one at a time whatever others
-    /// do to the disk, and what has waited for a former owner was admitted before.
-    private func isTooMuch(_ operation: ClientOperation) -> Bool {
-        !requests.isEmpty && !operation.flags.contains(.previousImported)
-            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
+    private func admitTransaction(_ operation: ClientOperation, _ waiter: Waiter)
+        throws(DatabaseError) -> Bool
+    {
+        let transaction = try writes.transaction(in: operation)
+        let end = context.now + TurnShares.engineShare
+        if try importer.holds(operation, transaction, waiter, lookingUntil: end) { return true }
+        guard let program = transaction.program else {
+            return try writes.log(operation, transaction, waiter, lookingUntil: end)
+        }
+        try programs.admit(program, waiter, within: EnclosingTransaction(operation))
+        return true
     }
 
-    private func takeSingle(
+    private func admitSingle(
         _ operation: ClientOperation, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
         if operation.flags.contains(.watches) {
             store.absenceWatches.track(stableHash(store.key.bytes), in: owned)
         }
-        var isTaken = try waitsForFormerOwner(operation, owned, waiter)
-        if !isTaken { isTaken = try takePlace(operation, owned, waiter) }
-        if isTaken { counter.count(operation, owned, waiter) }
-        return isTaken
+        var isAdmitted = try importer.waitsForFormerOwner(operation, owned, waiter)
+        if !isAdmitted { isAdmitted = try enqueue(operation, owned, waiter) }
+        if isAdmitted { writes.counter.count(operation, owned, waiter) }
+        return isAdmitted
     }
 
-    /// Gives an operation on one record its place behind those that came before it. Precondition:
-    /// `store.key` holds its key.
-    private func takePlace(
-        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
-    ) throws(DatabaseError) -> Bool {
+    /// Queues an operation on one record behind those that came before it. Precondition: `store.key` holds its key.
+    private func enqueue(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter)
+        throws(DatabaseError) -> Bool
+    {
         switch operation.code {
-        case .put, .delete:
-            if operation.code == .put, let lack = disk.lackOfSpace { throw lack }
-            let hash = stableHash(store.key.bytes)
-            guard waiter.slot < 0 || !programs.reservations.isReserved(hash) else { return false }
-            try enqueue(operation.bytes, keyHash: hash, waiter: waiter)
-            return true
-        case .update, .updateName: return try takeUpdate(operation, waiter)
+        case .put, .delete: return try writes.admitWrite(operation, waiter)
+        case .update, .updateName: return try writes.admitUpdate(operation, waiter)
         case .get, .look, .list, .transact, .lookMany:
-            return try takeRead(operation, owned, waiter, isOrdered: true)
+            return try records.read(operation, owned, waiter, isOrdered: true)
         case .execute, .query, .wait, .store, .result:
             throw DatabaseError(
                 .invalidRequest, "protocol error: \(operation.code) is not an operation on a record"
             )
         }
-    }
-
-    func refuse(_ waiter: Waiter, _ error: DatabaseError) {
-        node.responder.reply(waiter, error: error)
-        if error.fault != nil { disk.report(error) }
     }
 }

@@ -1,142 +1,109 @@
-// One replica as the node runs it: the replication core, its store and the requests that wait.
+// One replica as the node runs it.
 
 import EventLoop
 import KVBase
-import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
+import SystemdSupport
 import WireProtocol
 
-/// Feeds events to the core and carries out its effects. Owned by the node's event loop.
+/// Creates the parts of one replica and passes events between them. Confined to the node's event loop.
 ///
-/// Order of a turn: requests collect in `requests`; `propose` gives the writes to the core as entries;
-/// committed entries collect in `backlog`; `applyCommitted` writes them to the engine in one batch
-/// and answers the waiters.
-final class GroupReplica: HostedReplica {
-    /// Before then `tick` has nothing to do. First, beside the reference count: to pass a replica over takes one line
-    /// of the processor's cache.
+/// In a turn, requests collect in `writes`, `propose` gives them to `raft` as entries, and `applyCommitted` has `applier`
+/// write the committed ones to the engine in one batch.
+final class GroupReplica: HandoverReplica, ImportingReplica {
+    /// `tick` has nothing to do before this time. It is the first property, beside the reference count, so that skipping an
+    /// idle replica touches one cache line.
     @exclusivity(unchecked) private(set) var restsUntil = Instant.origin {
-        didSet { if restsUntil < oldValue { node.expectWork(at: restsUntil) } }
+        didSet { if restsUntil < oldValue { services.ticker.expectWork(at: restsUntil) } }
     }
-    let group: GroupID
-    let id: ReplicaID
-    let disk: Disk
-    /// Which lives as long as the process. Not `unowned`: that is counted at each use.
-    let node: NodeServer
+    let services: ReplicaServices
     let context: NodeContext
     let store: ReplicaStore
-    var core: Replica
-    var effects = Effects()
-
-    /// A follower applies when it has so many bytes of entries, with a heartbeat, or with the node's next tick: one
-    /// batch costs much less than many.
-    static let followerBatchBytes = 16 << 10
-    static let knownNodesMax = 256
-    /// How long a replica that stopped to lead keeps the requests that it logged: the next leader
-    /// commits them, or replaces them, within some round trips. Well below the routers' deadline.
-    static let orphansKept = Nanoseconds.seconds(1)
-    /// The response to the requests in an entry that this leader may not see committed.
-    static let leadershipLost = DatabaseError(
-        .unknownOutcome, "the leader changed before the request completed")
-
-    static func outcomeUnknown(_ error: DatabaseError) -> DatabaseError {
-        DatabaseError(
-            .unknownOutcome, "the replica stopped before the request completed: \(error.message)")
-    }
-
-    // Leader: requests on their way through the log.
-    var clock: SequencerClock
-    @exclusivity(unchecked) var requests = RequestQueue()
-    @exclusivity(unchecked) var settledWrites: SettledWrites
-    var answersForAll = PendingFullAcks()
-    /// Until then what was logged may still be answered although another replica leads.
-    var orphansUntil = Instant.distantFuture
-
-    @exclusivity(unchecked) var backlog = Backlog()
-    @exclusivity(unchecked) var isDirty = false
-    /// Why nothing happens here any more: the disk, an unknown entry, or the end of the node
-    /// or of the replica.
-    @exclusivity(unchecked) private(set) var failure: DatabaseError?
-    var isFailed: Bool { if case .some = failure { true } else { false } }
-    /// The highest sequencer that applied entries were logged with; `.zero` after a start and a snapshot, until there is one.
-    var mark = Sequencer.zero
-
-    /// What leaders have said to be committed since then.
-    private(set) var committedElsewhere = LogIndex.none
-    /// The last term in which routers were told that this replica leads.
-    private var announcedTerm = Term.none
-    /// Nodes of replicas that spoke to this one and may not be in its membership yet.
-    @exclusivity(unchecked) private var knownNodes: [Member] = []
-    /// These two stay nil unless the cluster is at format version 5 or below.
-    var pushedSnapshots: PushedSnapshots?
-    var chunkedCopy: ChunkedCopy?
-    /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
-    var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
-    var conversions = PendingConversions()
-    /// Shards that this leader is taking over from other groups.
-    @exclusivity(unchecked) var copies = ShardCopies()
-    let importProgress: ImportProgress
+    let disk: Disk
+    let raft: RaftDriver
+    let writes: WritePipeline
+    let records: RecordReader
+    let importer: ShardImporter
+    let lists: ListServer
+    let programs: ProgramQueue
+    let applier: LogApplier
+    let legacy = LegacyTransfers()
     private(set) lazy var shardTransfers: ShardTransfers = ShardTransfers(
         self,
         ImportServices(
-            context: context, replicas: node.replicas, transfers: node.transfers,
-            archiveReads: node.archiveReads, snapshots: snapshots, progress: importProgress,
-            importsOnDisk: { [unowned self] in sameDisk.reduce(0) { $0 + $1.shardTransfers.count } }
-        ))
-    private(set) lazy var programs = ProgramQueue(self)
+            context: context, replicas: services.replicas, transfers: services.transfers,
+            archiveReads: services.archiveReads, snapshots: snapshots, writes: writes,
+            progress: importer.progress,
+            importsOnDisk: { [replicas = services.replicas, disk] in
+                replicas.on(disk).reduce(0) { $0 + $1.shardTransfers.count }
+            }))
     private(set) lazy var snapshots: SnapshotTransfers = SnapshotTransfers(
-        self, context, transfers: node.transfers, sizes: node.maintenance.sizes,
-        otherClaims: { [unowned self] in
-            sameDisk.filter { $0 !== self }.map(\.snapshots.space.claimedBytes)
+        self, context, transfers: services.transfers, sizes: services.maintenance.sizes,
+        otherClaims: { [replicas = services.replicas, disk, store] in
+            replicas.on(disk).filter { $0.store !== store }.map(\.snapshots.space.claimedBytes)
         })
     private(set) lazy var handovers: Handovers = Handovers(self, context, snapshots: snapshots) {
-        [replicas = node.replicas] in replicas[$0]?.handovers
-    }
-    let counter: RequestCounter
-    /// Who waits for a change of membership, by the token given to the core.
-    var membershipWaiters: [UInt64: Waiter] = [:]
-    /// Until then a leader is not answered whose entries were unwanted.
-    private var silentUntil = Instant.origin
-    private var nextMembershipToken: UInt64 = 1
-
-    init(
-        node: NodeServer, disk: Disk, store: ReplicaStore, restored: RestoredState, seed: UInt64,
-        now: Instant
-    ) {
-        self.node = node
-        context = node.context
-        importProgress = ImportProgress(node.context)
-        self.disk = disk
-        self.store = store
-        group = store.group
-        id = store.replica
-        counter = RequestCounter(of: store, costs: node.costs)
-        settledWrites = SettledWrites(isWhole: store.state.applied == LogPosition())
-        clock = SequencerClock(node: node.context.cluster.node)
-        clock.observe(store.state.floor)
-        core = Replica(
-            group: group, id: id, tuning: node.context.limits.tuning, restored: restored,
-            seed: seed, now: now)
+        [replicas = services.replicas] in replicas[$0]?.handovers
     }
 
-    var isLeader: Bool { core.role == .leader }
-    private var sameDisk: [GroupReplica] { node.replicas.elements.filter { $0.disk === disk } }
+    init(_ store: ReplicaStore, on disk: Disk, restored: RestoredState, _ services: ReplicaServices)
+    {
+        (self.services, context, self.store, self.disk) = (services, services.context, store, disk)
+        let intake = services.intake
+        let (responder, sessions, costs) = (intake.responder, intake.sessions, intake.costs)
+        raft = RaftDriver(
+            store, on: disk, restored: restored, context, responder: responder,
+            controllers: services.controllers, turns: services.turns, observer: services.observer)
+        writes = WritePipeline(raft, responder: responder, sessions: sessions, costs: costs)
+        records = RecordReader(
+            raft, writes: writes, responder: responder, sessions: sessions, costs: costs)
+        importer = ShardImporter(
+            raft, writes: writes, records: records, intake: intake, shardReads: services.shardReads)
+        lists = ListServer(
+            raft, writes: writes, records: records, importer: importer, intake: intake)
+        programs = ProgramQueue(
+            raft, writes: writes, importer: importer, intake: intake, scripts: services.scripts)
+        applier = LogApplier(raft, writes: writes, records: records, intake: intake)
+        records.didFindDamage = { [weak self] in self?.stop(because: "a record is damaged") }
+    }
 
-    /// Its log is up to date, but it needs a snapshot nevertheless.
+    /// The core is borrowed, because a copy would retain each of its arrays.
+    var core: Replica { _read { yield raft.core } }
+    var isLeader: Bool { raft.isLeader }
+    var isFailed: Bool { raft.isFailed }
+    var backlog: Backlog { raft.backlog }
+    var mark: Sequencer { applier.mark }
+    var holdsDroppedTable: Bool { raft.holdsDroppedTable }
+
+    /// Whether the replica needs a snapshot even though its log is up to date.
     var needsResync: Bool { store.isSuspect || handovers.isStranded }
 
-    /// A request waits for an entry in the log.
-    var hasLoggedRequests: Bool { requests.hasLogged }
+    func nodeOf(_ replica: ReplicaID) -> NodeID? { raft.nodeOf(replica) }
+    func logMark(_ waiter: Waiter?) { writes.logMark(waiter) }
+    func enqueue(unawaited operation: Bytes) throws(DatabaseError) {
+        try writes.enqueue(unawaited: operation)
+    }
+    func logExpiry(of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int)
+        throws(DatabaseError)
+    {
+        try writes.logExpiry(of: routedKey, hash, in: owned, recordBytes: recordBytes)
+    }
 
-    /// A request may wait for what is committed to be applied here. Other replicas let it wait on purpose.
-    var isAwaited: Bool { isLeader || hasLoggedRequests }
+    /// The part that serves a kind of transfer; nil once the replica has stopped.
+    func endpoint(_ kind: TransferKind) -> (any TransferEndpoint)? {
+        guard !isFailed else { return nil }
+        switch kind {
+        case .shard: return shardTransfers
+        case .replica: return snapshots
+        }
+    }
 
     // MARK: Events
 
     /// The node has added the replica to its registry.
-    func didRegister() { node.expectWork(at: restsUntil) }
+    func didRegister() { services.ticker.expectWork(at: restsUntil) }
 
     func wake() { restsUntil = .origin }
 
@@ -144,56 +111,67 @@ final class GroupReplica: HostedReplica {
 
     func step(_ event: Event, at now: Instant) {
         guard !isFailed else { return }
-        core.step(event, now: now, into: &effects)
-        node.observer?.didStep(self)
+        raft.step(event, at: now)
+        services.observer?.didStep(self)
         performEffects()
-        if !answersForAll.isEmpty { respondForAll() }
+        writes.respondForAll()
         if restsUntil != .origin { restsUntil = nextWork }
     }
 
+    private func performEffects() {
+        raft.persistAndSend(isAwaited: writes.isAwaited)
+        if let (term, first, count) = raft.effects.proposed {
+            writes.didLog(count, from: LogPosition(index: first, term: term))
+        }
+        guard raft.effects.hasOutcomes else { return raft.effects.removeAll() }
+        if !raft.effects.spills.isEmpty { disk.spills.perform(raft.effects.spills, of: self) }
+        let (snapshotsNeeded, roleChanged) = raft.finishEffects(onRefusal: { refusePending() })
+        for replica in snapshotsNeeded { startSnapshot(to: replica) }
+        guard roleChanged else { return }
+        if isLeader {
+            writes.didBecomeLeader()
+        } else {
+            refusePending()
+            writes.didLoseLeadership()
+            abandonLeaderWork()
+            legacy.pushed?.cancelSenders()
+        }
+        context.reportSoon()
+    }
+
     func tick(_ now: Instant) {
-        if core.deadline <= now { step(.tick) }
-        if backlog.isDue { markDirty() }
-        if orphansUntil <= now, !isFetching { failOrphans() }
-        if isLeader { tickCopies(now) }
-        pushedSnapshots?.resume()
+        if raft.core.deadline <= now { step(.tick) }
+        if raft.backlog.isDue { raft.markDirty() }
+        if writes.orphansUntil <= now, !applier.isFetching { writes.failOrphans() }
+        if isLeader {
+            importer.tick(now)
+            continueCopies()
+        }
+        legacy.pushed?.resume()
         restsUntil = nextWork
     }
 
-    /// Imports begin when an entry is applied, so while the backlog keeps it awake.
+    /// When `tick` is next needed. Imports begin when an entry is applied, so while the backlog keeps the replica awake.
     private var nextWork: Instant {
         guard !isFailed else { return .distantFuture }
         let isBusy =
-            !backlog.entries.isEmpty || pushedSnapshots?.store != nil
-            || isLeader && !(store.imports.isEmpty && copies.isIdle && chunkedCopy?.isIdle != false)
-        return isBusy ? .origin : min(core.deadline, orphansUntil)
-    }
-
-    /// Changes who belongs to the group; the waiter hears how that ended, unless this replica stops to
-    /// lead before that.
-    func changeMembership(_ change: MembershipChange, _ waiter: Waiter) {
-        let token = nextMembershipToken
-        nextMembershipToken += 1
-        membershipWaiters[token] = waiter
-        step(.changeMembership(change, token: token))
+            !raft.backlog.entries.isEmpty || legacy.isBusy(isLeader: isLeader)
+            || isLeader && !(store.imports.isEmpty && importer.isIdle)
+        return isBusy ? .origin : min(raft.core.deadline, writes.orphansUntil)
     }
 
     func didPersist(_ ticket: PersistTicket) {
         step(.persisted(ticket))
-        if requests.hasAlone { respondAlone() }
+        writes.respondAlone()
     }
 
     func receive(_ message: Message, from: ReplicaID, node sender: NodeID) {
-        guard isPlausible(message.term), isHeard(from, at: sender) else { return }
+        guard raft.isPlausible(message.term), raft.acceptSender(from, at: sender) else { return }
         if isInstallingSnapshot, snapshots.space.isDroppingRecords { return }
-        if isFailed, case .heartbeat(_, let commit, _, _, _, _) = message {
-            committedElsewhere = max(committedElsewhere, commit)
-        }
-        guard !isUnwanted(message) else { return }
-        guard let message = admit(message, from: from) else { return }
+        guard raft.accepts(message), let message = admit(message, from: from) else { return }
         step(.message(from: from, message))
-        // It proves how old the state is, for stale reads, once that is applied.
-        if case .heartbeat = message, backlog.isDue { markDirty() }
+        // For stale reads, a heartbeat proves the age of the state only once the backlog is applied.
+        if case .heartbeat = message, raft.backlog.isDue { raft.markDirty() }
         // A replacement waits for the follower's new position.
         if case .snapshotInstalled = message { context.reportSoon() }
     }
@@ -203,78 +181,50 @@ final class GroupReplica: HostedReplica {
         guard case .append(let term, _, _, _) = message else { return message }
         // An accepted append would make the leader end the snapshot.
         if needsResync, snapshots.orderedIn == term { return nil }
-        return shardTransfers.admit(message, from: leader, term: core.term, last: core.lastPosition)
+        return shardTransfers.admit(
+            message, from: leader, term: raft.core.term, last: raft.core.lastPosition)
     }
 
-    /// Whether an append is as good as lost, because too much waits for the engine, or its records would take the room
-    /// without which nothing can be deleted here.
-    ///
-    /// A leader asks again at once whether its entries are welcome now, with all that it may send, so it
-    /// gets no answer to that for a while.
-    private func isUnwanted(_ message: Message) -> Bool {
-        guard case .append(_, _, let entries, let commit) = message else { return false }
-        let isBehind = backlog.byteCount > context.limits.backlogBytesMax
-        let lacksSpace =
-            disk.isSpent
-            && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))
-        guard isBehind || lacksSpace else { return false }
-        if context.now < silentUntil { return true }
-        // A new leader's first entry and changes of members are always welcome.
-        guard entries.contains(where: { isBehind ? $0.kind == .command : $0.addsRecords })
-        else { return false }
-        silentUntil = context.now + .seconds(disk.isSpent ? 10 : 1)
-        return true
+    /// Passes a response of a shard's former owner to the part that asked for it.
+    func receive(_ response: ShardRecords) {
+        if legacy.receive(response) || programs.receive(response) { return }
+        if let page = importer.receive(response) { lists.finish(page) }
     }
 
-    /// The controller has dropped a table, or is dropping it, and this replica has yet to apply that.
-    var holdsDroppedTable: Bool {
-        guard context.cluster.map.revision != .none, !isFailed else { return false }
-        return store.state.shards.elements.contains {
-            context.cluster.map.tables[$0.shard.table]?.state ?? .dropping == .dropping
-        }
+    /// Call on the leader at every tick, and on every replica when a shard or a cursor has changed.
+    func continueCopies() {
+        legacy.continueCopy(
+            raft, writes: writes, importer: importer, archiveReads: services.archiveReads)
+        shardTransfers.poll()
     }
 
-    /// Whether elections can have led from the own term to this one. A broken sender could otherwise
-    /// use up all terms there are.
-    func isPlausible(_ term: Term) -> Bool {
-        term <= core.term || term.rawValue - core.term.rawValue < 1 << 32
+    /// Evaluates the waiting programs, and gives the turn's batches to the core.
+    func propose() {
+        defer { writes.counter.unchargedWrites.removeAll() }
+        guard writes.requests.hasUnlogged || programs.hasWaiting else { return }
+        let wallClock = writes.nextWallClock
+        if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
+        guard writes.requests.hasUnlogged else { return }
+        guard raft.core.canPropose else { return refusePending() }
+        step(.propose(writes.makePayloads(wallClock: wallClock)))
     }
 
-    /// Notes where a replica speaks from, for answers to it. False: it lives elsewhere, and no other node speaks or votes
-    /// for it.
-    func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool {
-        if let home = core.node(of: replica), home != sender { return false }
-        let speaker = Member(replica: replica, node: sender)
-        guard !knownNodes.contains(speaker) else { return true }
-        // Most are long gone by then, and the others speak again.
-        let isFull = knownNodes.count >= Self.knownNodesMax
-        knownNodes.removeAll { isFull || $0.replica == replica }
-        knownNodes.append(speaker)
-        return true
+    // MARK: Stopping
+
+    /// Stops this replica alone. The other replicas of its group and of its disk go on.
+    func stop(because reason: String) {
+        context.log.error(
+            "replica stopped and must be replaced",
+            [LogField("group", group), LogField("reason", reason)],
+            event: .replicaStopped)
+        end(DatabaseError(.unavailable, "the replica of group \(group) stopped: \(reason)"))
+        context.reportSoon()
     }
 
-    /// The disk is gone: nothing more is promised or answered from it. What was proposed may have
-    /// reached the followers, so it must not be answered as if it could be repeated.
-    func fail(_ error: DatabaseError) {
-        end(DatabaseError(.unavailable, "the disk of group \(group) failed: \(error.message)"))
-    }
-
-    /// Stops the replica for good, and fails its waiting requests with `error`.
-    func end(_ error: DatabaseError) {
-        failure = error
-        failWaiters(Self.outcomeUnknown(error))
-        backlog.removeAll()
-        refuseLists()
-        abandonCopies()
-        pushedSnapshots?.end()
-        wake()
-        snapshots.end()
-    }
-
-    /// Its group is another one now. Nothing waits for the end of its log, which may go when the disk's grows long:
-    /// what was answered is in the engine of the former leader.
+    /// Stops a replica that its group has left behind. Its log may then be discarded when the disk's log grows long,
+    /// because every acknowledged write is in the engine of the former leader.
     func setAside() {
-        committedElsewhere = core.lastPosition.index
+        raft.committedElsewhere = raft.core.lastPosition.index
         end(
             DatabaseError(
                 .unavailable,
@@ -282,91 +232,32 @@ final class GroupReplica: HostedReplica {
             ))
     }
 
-    /// Nil once the replica has ended.
-    func endpoint(_ kind: TransferKind) -> (any TransferEndpoint)? {
-        guard !isFailed else { return nil }
-        switch kind {
-        case .shard: return shardTransfers
-        case .replica: return snapshots
+    /// Stops the replica for good. Logged requests may have reached the followers, so their outcome is unknown.
+    func end(_ error: DatabaseError) {
+        raft.failure = error
+        writes.abandonLogged(error.asUnknownOutcome)
+        refusePending()
+        for waiter in services.intake.responder.unconfirmed.refuseAll(of: group) {
+            raft.respondNotLeader(waiter)
         }
+        raft.backlog.removeAll()
+        abandonLeaderWork()
+        legacy.pushed?.end()
+        wake()
+        snapshots.end()
     }
 
-    func nodeOf(_ replica: ReplicaID) -> NodeID? {
-        core.node(of: replica) ?? knownNodes.first { $0.replica == replica }?.node
+    /// Refuses the writes, transactions and programs that are not logged yet, which their routers may repeat.
+    private func refusePending() {
+        writes.refuseUnlogged()
+        importer.abandonTransactions()
+        programs.abandon()
     }
 
-    // MARK: Effects
-
-    private func performEffects() {
-        for persist in effects.persists { disk.stage(self, persist) }
-        for (to, message) in effects.messages {
-            if let target = nodeOf(to) {
-                context.peers.send(message, group: group, from: id, to: to, node: target)
-            }
-        }
-        if !effects.committed.isEmpty {
-            backlog.append(effects.committed, at: context.now)
-            if isAwaited || backlog.byteCount >= Self.followerBatchBytes {
-                markDirty()
-            }
-        }
-        if let proposed = effects.proposed {
-            precondition(proposed.count == requests.unlogged.count)
-            requests.didLog(
-                from: LogPosition(index: proposed.first, term: proposed.term), at: context.now)
-        }
-        guard effects.hasOutcomes else { return effects.removeAll() }
-        if !effects.spills.isEmpty { disk.spills.perform(effects.spills, of: self) }
-        let refusedProposals = effects.proposalsRefused
-        let ready = effects.readsReady
-        let refused = effects.readsRefused
-        let snapshots = effects.snapshotsNeeded
-        let roleChanged = effects.roleChanged
-        for reason in effects.leadershipChanges { context.metrics.countLeaderChange(reason) }
-        let membershipOutcomes = effects.membershipOutcomes
-        effects.removeAll()
-
-        if refusedProposals { refusePending() }
-        for (token, _) in ready {
-            node.responder.majorityConfirmed(UInt32(truncatingIfNeeded: token))
-        }
-        for (token, _) in refused {
-            let waiter = node.responder.unconfirmed.refuse(UInt32(truncatingIfNeeded: token))
-            if let waiter { respondNotLeader(waiter) }
-        }
-        for (token, error) in membershipOutcomes {
-            guard let waiter = membershipWaiters.removeValue(forKey: token) else { continue }
-            node.controllers.finish(waiter, error: error)
-        }
-        for replica in snapshots { startSnapshot(to: replica) }
-        if roleChanged { didChangeRole() }
+    private func abandonLeaderWork() {
+        lists.refuseLists()
+        importer.abandon()
+        legacy.dropCopy()
+        if isFailed { shardTransfers.reset() }
     }
-
-    private func didChangeRole() {
-        if !isLeader {
-            refusePending()
-            if requests.hasLogged { orphansUntil = context.now + Self.orphansKept }
-            refuseLists()
-            abandonCopies()
-            pushedSnapshots?.cancelSenders()
-        } else {
-            orphansUntil = .distantFuture
-            clock.observe(store.state.floor)
-        }
-        context.reportSoon()
-    }
-
-    /// Tells routers and controllers once per term that this replica leads and serves.
-    func announceLeadership() {
-        guard isLeader, isRaftGroup, core.canPropose, announcedTerm != core.term else { return }
-        announcedTerm = core.term
-        node.announce(self)
-    }
-
-    func markDirty() {
-        guard !isDirty else { return }
-        isDirty = true
-        node.dirty.append(self)
-    }
-
 }

@@ -17,9 +17,8 @@ protocol HostedReplica: AnyObject {
 
     func nodeOf(_ replica: ReplicaID) -> NodeID?
     func step(_ event: Event)
-    func enqueue(
-        _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, waiter: Waiter, recordBytes: Int
-    ) throws(DatabaseError)
+    /// Queues a log operation that needs no response.
+    func enqueue(unawaited operation: Bytes) throws(DatabaseError)
     func logMark(_ waiter: Waiter?)
     func logExpiry(of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int)
         throws(DatabaseError)
@@ -31,16 +30,8 @@ extension HostedReplica {
     var leaderNode: NodeID { nodeOf(core.leader) ?? .none }
     var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
 
-    /// False for a replica of quorum shards (`RangeStore`), which is the only member and the leader of its own log.
-    var isRaftGroup: Bool { store.ranges == nil }
+    var isRaftGroup: Bool { store.isRaftGroup }
 
     /// The engine is being made durable with a new store: nothing may be applied or served.
     var isInstallingSnapshot: Bool { store.isSwitching }
-
-    /// Queues a log operation that needs no response.
-    func enqueue(unawaited operation: Bytes, keyHash: UInt64? = nil) throws(DatabaseError) {
-        try operation.withRawBytes { (bytes) throws(DatabaseError) in
-            try enqueue(bytes, keyHash: keyHash, waiter: .noOne, recordBytes: 0)
-        }
-    }
 }

@@ -23,6 +23,8 @@ final class ReplicaRegistry<Element: HostedReplica>: ReplicaLookup {
     subscript(owner id: ReplicaID) -> Element? { ownersByID[id] }
     var elements: SortedRecords<GroupID, Element>.Elements { byGroup.elements }
 
+    func on(_ disk: Disk) -> [Element] { elements.filter { $0.disk === disk } }
+
     /// The replicas of quorum tables, in order of their ids.
     var owners: [Element] { ownersByID.sortedByKey.map(\.value) }
     var hasOwners: Bool { !ownersByID.isEmpty }

@@ -69,6 +69,8 @@ final class ReplicaStore {
     var garbage: [KeyRange] { contents.garbage }
     var sweeps: [KeyRange] { contents.sweeps }
     var isSuspect: Bool { contents.isSuspect }
+    /// False for a replica of quorum shards (`RangeStore`), which is the only member and the leader of its own log.
+    var isRaftGroup: Bool { ranges == nil }
 
     /// The size of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
     var estimatedDiskBytes: UInt64? {

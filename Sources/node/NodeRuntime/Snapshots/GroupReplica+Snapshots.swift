@@ -18,7 +18,7 @@ protocol SnapshotSending: HostedReplica {
 protocol SnapshotReceiving: HostedReplica {
     var needsResync: Bool { get }
     var pushedSnapshots: PushedSnapshots? { get }
-    func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool
+    func acceptSender(_ replica: ReplicaID, at sender: NodeID) -> Bool
     func canInstallSnapshot(at position: LogPosition) -> Bool
     func installSnapshot(
         _ contents: StoreContents, from leader: ReplicaID, then completion: @escaping () -> Void)
@@ -30,6 +30,12 @@ protocol SnapshotReceiving: HostedReplica {
 }
 
 extension GroupReplica: SnapshotSending, SnapshotReceiving {
+    var pushedSnapshots: PushedSnapshots? { legacy.pushed }
+
+    func acceptSender(_ replica: ReplicaID, at sender: NodeID) -> Bool {
+        raft.acceptSender(replica, at: sender)
+    }
+
     // MARK: Leader
 
     func startSnapshot(to target: ReplicaID) {
@@ -75,7 +81,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
     /// Precondition: the store was never installed, and no progress file names it.
     func discardSnapshot(in id: StoreID) {
         store.discard(id)
-        node.maintenance.garbage.add(self)
+        services.maintenance.garbage.add(self)
         disk.reclaim(StorageLayout.range(id), of: store.engineKind, isAbandoned: true)
     }
 
@@ -85,7 +91,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
     ) throws(DatabaseError) {
         let (position, membership) = (contents.state.applied, contents.state.membership)
         try switchStore(to: contents) { [unowned self] in
-            backlog.skip(through: position.index)
+            raft.backlog.skip(through: position.index)
             step(.snapshotInstalled(position: position, membership: membership, from: leader))
             completion()
             // In case the log brought the core this far meanwhile, so that it ignored the snapshot.
@@ -95,7 +101,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
                 "snapshot installed",
                 [LogField("group", group), LogField("index", position.index)],
                 event: .snapshotInstalled)
-            markDirty()
+            raft.markDirty()
         }
     }
 
@@ -106,7 +112,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         let empty = StoreContents(id: id, state: GroupState(membership: membership))
         try switchStore(to: empty) { [unowned self] in
             completion()
-            backlog.removeAll()
+            raft.backlog.removeAll()
             step(.recordsDropped(membership))
         }
     }
@@ -121,14 +127,14 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         shardTransfers.reset()
         try store.install(contents, keeping: try handovers.frozenShard(alsoIn: contents.state))
         handovers.stopWaiting()
-        settledWrites = SettledWrites(isWhole: false)
-        mark = .zero
+        writes.settledWrites = SettledWrites(isWhole: false)
+        applier.mark = .zero
         store.isSwitching = true
         disk.checkpoint(store.engine) { [weak self] in
             guard let self, !isFailed else { return }
             store.isSwitching = false
             completion()
-            node.maintenance.garbage.add(self)
+            services.maintenance.garbage.add(self)
         }
     }
 }

@@ -128,7 +128,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
         switch notice {
         case .lease(let lease):
             guard member == replica.id, lease.term == replica.core.term, !replica.isLeader,
-                replica.isHeard(lease.leader, at: sender)
+                replica.acceptSender(lease.leader, at: sender)
             else { return }
             target.receive(lease, from: sender)
         case .request:

@@ -25,7 +25,8 @@ final class LoadReporter {
     var groupTotals: [LoadMeter.GroupTotals] {
         replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
-                group: $0.group, reads: $0.counter.admittedReads, writes: $0.counter.admittedWrites,
+                group: $0.group, reads: $0.writes.counter.admittedReads,
+                writes: $0.writes.counter.admittedWrites,
                 isMeasured: costs.isMeasuring && $0.isRaftGroup)
         }
     }
@@ -45,7 +46,8 @@ final class LoadReporter {
         }
         if context.formatVersion >= .loadReports { report.vitals = measured }
         report.transactionalTables = costs.transactionalTables.report(now: context.now)
-        report.blockedGroups = replicas.elements.filter { $0.answersForAll.isBlocked }.map(\.group)
+        report.blockedGroups = replicas.elements.filter { $0.writes.fullAcks.isBlocked }.map(
+            \.group)
         let untimed = costs.update()
         report.timings?.untimed = UInt32(clamping: untimed.cpuTime / 1_000)
         report.timings?.weight = UInt32(clamping: untimed.weight / 1_000)

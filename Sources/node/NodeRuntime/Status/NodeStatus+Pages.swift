@@ -77,8 +77,8 @@ extension GroupReplica {
             role: isFailed ? "failed" : isRaftGroup ? "\(core.role)" : "owner",
             leader: core.leader, term: core.term, last: core.lastPosition.index,
             commit: core.commit, applied: store.state.applied.index, disk: disk.index,
-            shards: store.state.shards.count, writesWaiting: requests.writeCount,
-            readsWaiting: requests.readCount, pendingBytes: requests.unloggedBytes,
+            shards: store.state.shards.count, writesWaiting: writes.requests.writeCount,
+            readsWaiting: writes.requests.readCount, pendingBytes: writes.requests.unloggedBytes,
             retainedBytes: core.retainedBytes, snapshotsSending: snapshots.sendingCount,
             isReceivingSnapshot: snapshots.isReceiving, service: service,
             voters: core.membership.voters)

@@ -461,7 +461,7 @@ extension NodeServer {
             let status = replica.status
             snapshot.replicas.append(status)
             snapshot.requestsInFlight += status.writesWaiting + status.readsWaiting
-            snapshot.proposalsPending += replica.requests.loggedCount
+            snapshot.proposalsPending += replica.writes.requests.loggedCount
             if replica.isFailed {
                 snapshot.failed += 1
                 continue

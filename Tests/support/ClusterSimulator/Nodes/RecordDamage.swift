@@ -35,7 +35,7 @@ extension SimulatedNode {
                         code: .delete, key: $0, value: UnsafeRawBufferPointer(start: nil, count: 0))
                 }
                 try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
-                    try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
+                    try replica.writes.enqueue(bytes, keyHash: nil, waiter: .noOne)
                 }
             }
         }

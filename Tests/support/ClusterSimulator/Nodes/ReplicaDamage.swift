@@ -54,7 +54,7 @@ final class ReplicaDamage {
     /// Restoring it affects every replica in the same engine.
     func takeEngineCopy(of replica: GroupReplica) -> (() -> Void)? {
         guard !engineCopies.isEmpty else { return nil }
-        for other in replica.node.replicas.elements
+        for other in replica.services.replicas.elements
         where other.store.engine === replica.store.engine {
             track(other)
         }

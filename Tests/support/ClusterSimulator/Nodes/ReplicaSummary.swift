@@ -23,7 +23,7 @@ public struct ReplicaSummary: CustomStringConvertible {
         (group, id, node) = (replica.group, replica.id, replica.context.cluster.node)
         (term, commit, role) = (replica.core.term, replica.core.commit, replica.core.role)
         (membership, state, failure) = (
-            replica.core.membership, replica.store.state, replica.failure
+            replica.core.membership, replica.store.state, replica.raft.failure
         )
     }
 
@@ -38,5 +38,11 @@ public struct ReplicaSummary: CustomStringConvertible {
 }
 
 extension GroupReplica {
-    var name: String { "replica \(id) of group \(group) on \(context.settings.name)" }
+    var name: String { raft.name }
+}
+
+extension RaftDriver {
+    var name: String {
+        "replica \(store.replica) of group \(store.group) on \(context.settings.name)"
+    }
 }

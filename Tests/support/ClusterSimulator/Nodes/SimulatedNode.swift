@@ -164,7 +164,8 @@ public final class SimulatedNode {
         guard let replica = server?.replicas[group], replica.isLeader, !replica.isFailed else {
             return nil
         }
-        return replica.core.canServeReads(at: process.inspect { replica.node.now }) ? replica : nil
+        return replica.core.canServeReads(at: process.inspect { replica.context.now })
+            ? replica : nil
     }
 
     // MARK: Faults

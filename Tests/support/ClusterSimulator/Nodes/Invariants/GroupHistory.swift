@@ -23,14 +23,14 @@ final class GroupHistory {
         guard term >= promisedTerms[id] ?? .none else {
             throw Violation(description: "it forgot a term in which it voted or acknowledged")
         }
-        for persist in replica.effects.persists {
+        for persist in replica.raft.effects.persists {
             for entry in persist.entries {
                 let previous = replica.core.log.term(at: entry.index.previous()) ?? .none
                 try checkers.appended(entry, previousTerm: previous, by: id)
             }
         }
-        for entry in replica.effects.committed { try checkers.committed(entry, at: id) }
-        for (target, message) in replica.effects.messages {
+        for entry in replica.raft.effects.committed { try checkers.committed(entry, at: id) }
+        for (target, message) in replica.raft.effects.messages {
             try check(message, from: id, to: target)
         }
         if isNewLeader { try checkers.leads(id, in: term, log: Self.terms(in: replica.core)) }

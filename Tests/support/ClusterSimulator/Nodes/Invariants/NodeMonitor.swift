@@ -35,19 +35,20 @@ final class NodeMonitor: NodeObserver {
     }
 
     func didStep(_ replica: GroupReplica) {
-        if exchange(&formatVersion, with: replica.node.formatVersion) != replica.node.formatVersion
+        if exchange(&formatVersion, with: replica.context.formatVersion)
+            != replica.context.formatVersion
         {
             invariants.checkFormatVersions()
         }
         let (term, commit) = (replica.core.term, replica.core.commit)
         let before = seen.updateValue((term, commit, replica.isLeader), forKey: replica.id)
         if let before, term < before.term || commit < before.commit {
-            didViolate("term and commit index never fall", at: replica)
+            didViolate("term and commit index never fall", at: replica.raft)
         }
-        if replica.effects.persists.isEmpty, let log = replica.disk.log as? SimulatedLog,
+        if replica.raft.effects.persists.isEmpty, let log = replica.disk.log as? SimulatedLog,
             log.lastPosition(of: replica.group) != replica.core.lastPosition
         {
-            didViolate("the log on disk ends where the log in memory does", at: replica)
+            didViolate("the log on disk ends where the log in memory does", at: replica.raft)
         }
         if replica.handovers.isStranded, stranded.insert(replica.id).inserted {
             recorder.count("handover.stranded")
@@ -61,11 +62,11 @@ final class NodeMonitor: NodeObserver {
         if replica.core.progress.contains(where: {
             $0.state == .snapshot && replica.core.membership.isVoter($0.member.replica)
         }) {
-            invariants.didSeeVoterSnapshot?(!replica.answersForAll.isEmpty)
+            invariants.didSeeVoterSnapshot?(!replica.writes.fullAcks.isEmpty)
         }
         // Equivalent to a loss in the network, which cannot tell the replicas of one connection apart.
         if invariants.starved != .none {
-            replica.effects.messages.removeAll { $0.to == invariants.starved }
+            replica.raft.effects.messages.removeAll { $0.to == invariants.starved }
         }
     }
 
@@ -92,7 +93,7 @@ final class NodeMonitor: NodeObserver {
         recorder.fail(.history, "node \(node.id) answered a request twice: \(request)")
     }
 
-    func didViolate(_ invariant: StaticString, at replica: GroupReplica) {
+    func didViolate(_ invariant: StaticString, at replica: RaftDriver) {
         recorder.fail(.replication, "\(replica.name) violates the invariant: \(invariant)")
     }
 }

@@ -1,4 +1,4 @@
-// What routers are told about leaders, and about the writes of former leaders.
+// Messages to routers about leaders, and about the writes of former leaders.
 
 import KVBase
 import NodeCore
@@ -7,14 +7,16 @@ import ReplicationCore
 import ShardCore
 import WireProtocol
 
-extension NodeServer {
+/// Keeps the connected routers informed of the groups that this node leads.
+struct LeaderNotices {
+    let context: NodeContext
+    let replicas: GroupReplicas
+    let sessions: RouterSessions
+    let costs: RequestCosts
 
     func openSession(_ connection: RPCConnection) -> RouterSession {
         let session = sessions.open(connection)
-        for replica in replicas.elements
-        where replica.isRaftGroup && replica.isLeader && replica.core.canPropose
-            && !replica.isFailed
-        {
+        for replica in replicas.elements where replica.isRaftGroup && replica.raft.isServing {
             sendLeader(to: session, replica)
         }
         return session
@@ -27,7 +29,7 @@ extension NodeServer {
     }
 
     func remindRouters() {
-        let now = now
+        let now = context.now
         for session in sessions.all where !session.connection.isCongested {
             if costs.isMeasuring { session.announceCosts() }
             for replica in replicas.elements
@@ -43,13 +45,14 @@ extension NodeServer {
         session.connection.send(.leaderNotice) { leader.encode(into: &$0) }
     }
 
-    /// No answer from a replica that does not lead in that term, or has not applied yet what its predecessors
-    /// logged: the router asks again.
+    /// Reports the outcomes of writes that were sent to a former leader. A replica that does not lead in the inquiry's term,
+    /// or has not applied its predecessors' entries yet, stays silent, and the router asks again.
     func respond(_ inquiry: WriteInquiry, on connection: RPCConnection) {
         guard let replica = replicas[inquiry.group], !replica.isFailed, replica.core.canPropose,
             replica.core.term == inquiry.term
         else { return }
-        var fates = zip(inquiry.writes, replica.settledWrites.fates(of: inquiry)).makeIterator()
+        var fates = zip(inquiry.writes, replica.writes.settledWrites.fates(of: inquiry))
+            .makeIterator()
         var next = fates.next()
         while next != nil {
             connection.send(.writeFates) { writer in

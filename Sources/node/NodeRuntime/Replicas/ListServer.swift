@@ -1,4 +1,4 @@
-// Pages of sorted lists.
+// Pages of sorted lists, and counts of records.
 
 import EventLoop
 import KVBase
@@ -9,17 +9,39 @@ import ShardCore
 import StorageAPI
 import WireProtocol
 
-extension GroupReplica {
-    /// A page over more ranges is read off the loop. Finding a place in an engine takes a millisecond beside long keys
-    /// or on a cold disk, and a HASH table has thousands: the group would lose its leader for it.
+/// Serves the `list` requests of one leader. Small pages are read on the event loop, and wide ones on the disk's
+/// list thread.
+final class ListServer {
+    /// A page over more ranges is read off the loop. A seek takes a millisecond beside long keys or on a cold disk,
+    /// and a HASH table has thousands of ranges: the group would lose its leader meanwhile.
     private static let loopRangesMax = 32
-    /// Such pages at a time on one disk. Each holds a view of an engine.
+    /// The most pages that are read off the loop at a time on one disk. Each holds a view of an engine.
     private static let widePagesMax = 64
-    /// One that has waited longer for its turn is not read: its router may have given it up, and else asks again.
+    /// A page that has waited longer for the thread is not read, since its router has given up or will retry.
     private static let widePatience = Nanoseconds.seconds(5)
 
-    /// `overlays`: what the former owners of shards that are being copied hold, once it is known. False, and only without
-    /// them: it has to come again.
+    private let raft: RaftDriver
+    private let store: ReplicaStore
+    private let context: NodeContext
+    private let writes: WritePipeline
+    private let records: RecordReader
+    private let importer: ShardImporter
+    private let intake: RequestIntake
+    private var responder: Responder { intake.responder }
+    private var costs: RequestCosts { intake.costs }
+    /// The lists that met an expired record, and wait until its expiry is applied.
+    private var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
+
+    init(
+        _ raft: RaftDriver, writes: WritePipeline, records: RecordReader, importer: ShardImporter,
+        intake: RequestIntake
+    ) {
+        (self.raft, store, context, self.writes) = (raft, raft.store, raft.context, writes)
+        (self.records, self.importer, self.intake) = (records, importer, intake)
+    }
+
+    /// Serves a page, or returns false if it must be retried. `overlays` has the records of the former owners of importing
+    /// shards, once they have arrived; the result is then always true.
     func serveList(
         _ operation: ClientOperation, overlays: [Bytes: ShardRecords]? = nil, waiter: Waiter
     ) throws(DatabaseError) -> Bool {
@@ -39,14 +61,15 @@ extension GroupReplica {
         }
         let isWide = ListMerge.rangeCount(of: parts) > Self.loopRangesMax
         if overlays == nil {
-            guard !isWide || disk.widePages < Self.widePagesMax else { return false }
-            counter.countList(parts, from: request.from, waiter)
-            if !store.imports.isEmpty, try holds(operation, request, parts, waiter: waiter) {
+            guard !isWide || raft.disk.widePages < Self.widePagesMax else { return false }
+            writes.counter.countList(parts, from: request.from, waiter)
+            if !store.imports.isEmpty, try importer.holds(operation, request, parts, waiter: waiter)
+            {
                 return true
             }
         }
         context.metrics.lists.increment()
-        let timer = PageTimer(node.vitals.threadClock)
+        let timer = PageTimer(intake.vitals.threadClock)
         // Views may be used up.
         let view = isWide ? try? store.engine.snapshot() : nil
         let merge = ListMerge(
@@ -63,14 +86,35 @@ extension GroupReplica {
         return true
     }
 
-    /// As `serveList`.
+    /// Serves a page for which all former owners have sent their records.
+    func finish(_ page: ShardCopies.Page) {
+        guard raft.core.canServeReads(at: context.now) else {
+            return raft.respondNotLeader(page.waiter)
+        }
+        var overlays: [Bytes: ShardRecords] = [:]
+        // A shard whose copy is finished keeps no tombstones: only its own records count then.
+        for part in page.parts where store.state.shards[part.request.shard]?.isImporting == true {
+            overlays[part.request.from] = part.response
+        }
+        do throws(DatabaseError) {
+            try page.operation.withRawBytes { (bytes) throws(DatabaseError) in
+                var reader = ByteReader(bytes)
+                _ = try serveList(
+                    ClientOperation(from: &reader), overlays: overlays, waiter: page.waiter)
+            }
+        } catch {
+            raft.refuse(page.waiter, error)
+        }
+    }
+
+    /// Serves a request that only counts records. Arguments and result are as for `serveList`.
     private func serveCount(
         _ operation: ClientOperation, _ request: ListRequest, _ all: [OwnedShard],
         overlays: [Bytes: ShardRecords]?, waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         if overlays == nil {
-            guard disk.widePages < Self.widePagesMax else { return false }
-            counter.countList(all, from: request.from, waiter)
+            guard raft.disk.widePages < Self.widePagesMax else { return false }
+            writes.counter.countList(all, from: request.from, waiter)
         }
         let parts = CountPage.remaining(all, from: request.from)
         if parts.first?.isImporting == true {
@@ -78,9 +122,9 @@ extension GroupReplica {
             return true
         }
         context.metrics.lists.increment()
-        let timer = PageTimer(node.vitals.threadClock)
+        let timer = PageTimer(intake.vitals.threadClock)
         let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
-        let small = disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
+        let small = raft.disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
         // Views may be used up.
         if small == nil, page.readsRecords, let view = try? store.engine.snapshot() {
             runOffLoop(view, all, Bytes(operation.bytes), waiter) { () throws(DatabaseError) in
@@ -102,9 +146,11 @@ extension GroupReplica {
         // In a RANGE table the order of a list is that of routed keys.
         var routed = parts[0]
         routed.partitioning = .range
-        if overlays == nil, try holds(operation, request, [routed], waiter: waiter) { return }
+        if overlays == nil, try importer.holds(operation, request, [routed], waiter: waiter) {
+            return
+        }
         context.metrics.lists.increment()
-        let timer = PageTimer(node.vitals.threadClock)
+        let timer = PageTimer(intake.vitals.threadClock)
         var outcome = try ListMerge(
             engine: store.engine, store: store.id, parts: [routed], request: request,
             withoutValue: true, time: listTime(for: waiter), overlays: overlays ?? [:]
@@ -120,21 +166,22 @@ extension GroupReplica {
         try reply(outcome, of: parts, Bytes(operation.bytes), waiter, timer)
     }
 
-    /// As of when the list came: what ends later would have it come again and again.
+    /// The time at which the list arrived. With the current time, records that keep expiring would repeat it for ever.
     private func listTime(for waiter: Waiter) -> ReadTime {
         let clock = context.versionTime
         let arrival = clock - min(clock, waiter.age(at: context.now).count)
         return ReadTime(floor: store.state.floor, clock: arrival)
     }
 
-    /// The page is of the moment of its view, when this replica led, whatever has become of it since.
+    /// Reads a page on the disk's list thread. The view was made under the lease, so the page is valid even if the
+    /// leadership ends meanwhile.
     private func runOffLoop(
         _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes, _ waiter: Waiter,
         read: @escaping @Sendable () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan])
     ) {
         let deadline = EventLoop.monotonicNow() + Self.widePatience
-        disk.widePages += 1
-        context.jobs.fetch(on: disk.lister) { [clock = node.vitals.threadClock] in
+        raft.disk.widePages += 1
+        context.jobs.fetch(on: raft.disk.lister) { [clock = intake.vitals.threadClock] in
             defer { view.release() }
             var timer = PageTimer(clock)
             let result = Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
@@ -149,14 +196,14 @@ extension GroupReplica {
         } then: { [self] page in
             var timer = page.timer
             timer.resume()
-            disk.widePages -= 1
-            guard !isFailed else { return respondNotLeader(waiter) }
+            raft.disk.widePages -= 1
+            guard !raft.isFailed else { return raft.respondNotLeader(waiter) }
             do throws(DatabaseError) {
                 let (outcome, scans) = try page.result.get()
                 for scan in scans { store.sizes.record(scan) }
                 try reply(outcome, of: parts, list, waiter, timer)
             } catch {
-                refuse(waiter, error)
+                raft.refuse(waiter, error)
             }
         }
     }
@@ -169,47 +216,47 @@ extension GroupReplica {
         case .page(let page):
             var writer = ByteWriter()
             page.encode(into: &writer)
-            node.costs.tableLoads.add(
+            costs.tableLoads.add(
                 to: parts[0].shard.table, records: page.records.count, sent: writer.count)
-            node.costs.load.addList(
-                parts, group: group, records: page.records.count, bytes: writer.count,
+            costs.load.addList(
+                parts, group: store.group, records: page.records.count, bytes: writer.count,
                 key: { page.records[$0].key })
             let call = timer.finish(sentBytes: writer.count)
-            node.costs.charge(call.cpuTime, to: parts, group: group, for: waiter)
-            node.costs.commandCosts.add(call)
+            costs.charge(call.cpuTime, to: parts, group: store.group, for: waiter)
+            costs.commandCosts.add(call)
             writer.bytes.withUnsafeBytes {
-                node.responder.reply(waiter, flags: .found, sequencer: .zero, payload: $0)
+                responder.reply(waiter, flags: .found, sequencer: .zero, payload: $0)
             }
         case .ending(let owned, let routedKey):
-            guard core.canPropose else { return respondNotLeader(waiter) }
+            guard raft.core.canPropose else { return raft.respondNotLeader(waiter) }
             try waitForExpiry(of: routedKey, in: owned, list(), waiter)
-        case .damaged: throw stopDamaged()
+        case .damaged: throw records.stopDamaged()
         }
     }
 
-    /// The list comes again behind the next entry, whose time has passed all deadlines that it met.
+    /// Repeats the list after the next entry, whose time has passed all deadlines that the list met.
     private func waitForExpiry(
         of routedKey: Bytes, in owned: OwnedShard, _ list: Bytes, _ waiter: Waiter
     ) throws(DatabaseError) {
         let key = StorageLayout.key(store.id, owned.shard.table, routedKey)
         let hash = key.withUnsafeBytes { stableHash($0) }
-        if !requests.willWrite(hash) {
-            try logExpiry(of: routedKey, hash, in: owned)
+        if !writes.requests.willWrite(hash) {
+            try writes.logExpiry(of: routedKey, hash, in: owned)
         }
-        listsToRepeat.append((list, node.responder.unconfirmed.withdraw(waiter)))
+        listsToRepeat.append((list, responder.unconfirmed.withdraw(waiter)))
     }
 
-    /// Something was applied.
+    /// Retries the lists that waited for an expiry. Call after each applied batch.
     func repeatLists() {
         guard !listsToRepeat.isEmpty else { return }
-        var lists: [(operation: Bytes, waiter: Waiter)] = []
-        swap(&lists, &listsToRepeat)
-        for (operation, waiter) in lists { node.intake.carryOut(operation, waiter) }
+        for (operation, waiter) in exchange(&listsToRepeat, with: []) {
+            intake.carryOut(operation, waiter)
+        }
     }
 
-    /// Nothing will be.
+    /// Refuses the lists that wait for an expiry, because the leadership has ended.
     func refuseLists() {
-        for (_, waiter) in listsToRepeat { respondNotLeader(waiter) }
+        for (_, waiter) in listsToRepeat { raft.respondNotLeader(waiter) }
         listsToRepeat.removeAll()
     }
 }

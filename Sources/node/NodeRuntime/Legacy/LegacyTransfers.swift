@@ -1,0 +1,42 @@
+// The transfers of a replica in a cluster at format version 5 or below.
+
+import KVBase
+import NodeCore
+import ShardCore
+
+/// Owns a replica's pushed snapshots and its chunked shard copy. Both are created on first use, so from format version 6
+/// on this stays empty.
+final class LegacyTransfers {
+    @exclusivity(unchecked) fileprivate(set) var pushed: PushedSnapshots?
+    @exclusivity(unchecked) private var copy: ChunkedCopy?
+
+    /// Whether a transfer needs the replica's ticks.
+    func isBusy(isLeader: Bool) -> Bool {
+        pushed?.store != nil || isLeader && copy?.isIdle == false
+    }
+
+    /// Asks for the next chunks of the importing shards, or drops the copy once the format version has slices.
+    func continueCopy(
+        _ raft: RaftDriver, writes: WritePipeline, importer: ShardImporter,
+        archiveReads: ArchiveReads
+    ) {
+        guard raft.context.formatVersion < .bulkTransfers else { return dropCopy() }
+        if copy == nil, !raft.store.imports.isEmpty {
+            copy = ChunkedCopy(raft, writes: writes, importer: importer, archiveReads: archiveReads)
+        }
+        copy?.advanceCopies()
+    }
+
+    func dropCopy() { copy = nil }
+
+    /// Returns false if the response is not for a chunk.
+    func receive(_ response: ShardRecords) -> Bool { copy?.receive(response) == true }
+}
+
+extension GroupReplica: PushedSnapshotHost {
+    func makePushedSnapshots() -> PushedSnapshots {
+        let pushed = legacy.pushed ?? PushedSnapshots(self, context, pulled: snapshots)
+        legacy.pushed = pushed
+        return pushed
+    }
+}

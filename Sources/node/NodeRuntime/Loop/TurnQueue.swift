@@ -1,0 +1,46 @@
+// The replicas that have work at the end of a turn.
+
+import EventLoop
+import KVBase
+import ShardCore
+
+/// Orders the replicas that have something to propose or apply in this turn or the next. They are queued by group, so
+/// that their parts can queue them without a reference to the replica.
+final class TurnQueue {
+    private let loop: EventLoop
+    private let replicas: GroupReplicas
+    @exclusivity(unchecked) private var dirty: [GroupID] = []
+    /// The groups that have more work than fits in this turn.
+    private var postponed: [GroupID] = []
+
+    init(_ loop: EventLoop, replicas: GroupReplicas) {
+        (self.loop, self.replicas) = (loop, replicas)
+    }
+
+    var isEmpty: Bool { dirty.isEmpty }
+
+    /// Only `RaftDriver.markDirty` calls this, which keeps a group from being queued twice.
+    func add(_ group: GroupID) { dirty.append(group) }
+
+    /// Empties the queue, and returns its replicas except for those that were removed meanwhile.
+    func removeAll() -> [GroupReplica] {
+        defer { dirty.removeAll(keepingCapacity: true) }
+        return dirty.compactMap { replicas[$0] }
+    }
+
+    /// Lets a replica continue in the next turn, after whatever else has arrived.
+    func postpone(_ group: GroupID) {
+        if postponed.isEmpty {
+            loop.schedule(after: .zero) { [unowned self] in
+                var batch = exchange(&postponed, with: [])
+                // They take turns at being first, since the first may use up the time that they share.
+                batch.append(batch.removeFirst())
+                let others = removeAll()
+                for replica in others { replica.raft.isDirty = false }
+                for group in batch { replicas[group]?.resumeApplying() }
+                for replica in others { replica.raft.markDirty() }
+            }
+        }
+        if !postponed.contains(group) { postponed.append(group) }
+    }
+}

@@ -1,0 +1,542 @@
+// The path of a write through a leader: admission, batching, proposing and completion.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import ValueCore
+import WireProtocol
+
+/// Collects a turn's writes into log entries, and responds to each when its entry is applied or can no longer be.
+/// Reads that must follow a pending write of their key wait in the same queue.
+final class WritePipeline {
+    /// How long a former leader keeps the requests that it logged. The next leader commits or replaces them within a
+    /// few round trips, and the routers' deadline is much longer.
+    private static let orphansKept = Nanoseconds.seconds(1)
+    /// The response to the requests in an entry that this leader may not see committed.
+    private static let leadershipLost = DatabaseError(
+        .unknownOutcome, "the leader changed before the request completed")
+
+    let counter: RequestCounter
+    @exclusivity(unchecked) private(set) var requests = RequestQueue()
+    /// The keys for which programs wait. Writes of routers to them are postponed, so that programs do not starve.
+    @exclusivity(unchecked) var reservations = KeyReservations()
+    @exclusivity(unchecked) var settledWrites: SettledWrites
+    @exclusivity(unchecked) var clock: SequencerClock
+    @exclusivity(unchecked) private(set) var fullAcks = PendingFullAcks()
+    /// When a former leader gives up on the requests that it logged.
+    private(set) var orphansUntil = Instant.distantFuture
+
+    private let raft: RaftDriver
+    private let store: ReplicaStore
+    private let context: NodeContext
+    private let responder: Responder
+    private let sessions: RouterSessions
+    private let costs: RequestCosts
+
+    init(_ raft: RaftDriver, responder: Responder, sessions: RouterSessions, costs: RequestCosts) {
+        (self.raft, store, context) = (raft, raft.store, raft.context)
+        (self.responder, self.sessions, self.costs) = (responder, sessions, costs)
+        counter = RequestCounter(of: store, costs: costs)
+        settledWrites = SettledWrites(isWhole: store.state.applied == LogPosition())
+        clock = SequencerClock(node: context.cluster.node)
+        clock.observe(store.state.floor)
+    }
+
+    /// Whether a request may wait for committed entries to be applied here. Otherwise applying is batched lazily.
+    var isAwaited: Bool { raft.isLeader || requests.hasLogged }
+
+    /// The index that the entry with the last queued write will have.
+    var lastQueuedEntry: LogIndex {
+        LogIndex(raft.core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
+    }
+
+    // MARK: Admitting
+
+    /// Whether the disk's log is too far behind for another write, which its router then retries. A group with an empty
+    /// queue always gets one write, and a write that has waited for a former owner was admitted before.
+    func isLogSaturated(_ operation: ClientOperation) -> Bool {
+        !requests.isEmpty && !operation.flags.contains(.previousImported)
+            && raft.disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
+    }
+
+    /// Throws if a write that asks for all acknowledgements would wait in vain, so that its client need not time out.
+    func checkVoters() throws(DatabaseError) {
+        guard let straggler = raft.core.straggler(at: context.now) else { return }
+        fullAcks.recordRefusal()
+        let name =
+            raft.nodeOf(straggler).flatMap { context.cluster.map.nodes[$0]?.name } ?? "a replica"
+        throw DatabaseError(
+            .overloaded,
+            "\(name) does not answer or is behind, so not every replica would have the write; "
+                + "nothing was applied")
+    }
+
+    /// Queues a put or a delete. Returns false if a program waits for the key, and the write must be retried.
+    /// Precondition: `store.key` holds its key.
+    func admitWrite(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
+        if operation.code == .put, let lack = raft.disk.lackOfSpace { throw lack }
+        let hash = stableHash(store.key.bytes)
+        guard waiter.slot < 0 || !reservations.isReserved(hash) else { return false }
+        try enqueue(operation.bytes, keyHash: hash, waiter: waiter)
+        return true
+    }
+
+    /// Queues a write that depends on the stored record. Returns false if it must be retried, because too many responses
+    /// are pending or a program waits for the key. Precondition: `store.key` holds its key.
+    func admitUpdate(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
+        try checkFormatVersion()
+        return try log(operation.bytes, [try subject(operation)], waiter)
+    }
+
+    /// Decodes the transaction of a router. Throws if this group may not log it.
+    func transaction(in operation: ClientOperation) throws(DatabaseError) -> Transaction {
+        try checkFormatVersion()
+        var reader = ByteReader(operation.value)
+        let transaction = try Transaction(from: &reader)
+        guard transaction.result == nil else {
+            throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
+        }
+        costs.transactionalTables.recordTables(of: transaction, now: context.now) {
+            store.state.shards[$0]?.shard.table
+        }
+        return transaction
+    }
+
+    /// Queues a transaction, or returns false like `admitUpdate`. Records that are not looked up by `end` count with the
+    /// largest possible size. `programKeys` are the keys that the transaction's program has used.
+    func log(
+        _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
+        lookingUntil end: Instant, programKeys: [RequestQueue.Subject] = []
+    ) throws(DatabaseError) -> Bool {
+        var subjects: [RequestQueue.Subject] = []
+        for operation in transaction.operations {
+            _ = try store.locate(operation)
+            subjects.append(try subject(operation, looksUp: context.now <= end))
+        }
+        let updates = subjects.reduce(0) { $0 + $1.demand.updateCount }
+        guard updates <= Limits.commandFieldsMax else {
+            throw DatabaseError(
+                .tooLarge,
+                "transaction too large: \(updates) fields in one transaction, at most"
+                    + " \(Limits.commandFieldsMax) are allowed")
+        }
+        let isQueued = try resolvingAbsences(in: transaction, operation).withRawBytes {
+            (bytes) throws(DatabaseError) in
+            try log(bytes, subjects + programKeys, waiter, recordCount: transaction.recordCount)
+        }
+        guard isQueued else { return false }
+        for one in transaction.operations { counter.count(one, try store.locate(one), waiter) }
+        return true
+    }
+
+    /// Returns the bytes of `operation`, with `.zero` in place of each valid token of `AbsenceWatches`.
+    private func resolvingAbsences(
+        in transaction: Transaction, _ operation: ClientOperation
+    ) throws(DatabaseError) -> Bytes {
+        var watched = transaction.watched
+        for (index, one) in transaction.watched.enumerated()
+        where AbsenceWatches.isToken(one.sequencer) {
+            let owned = try store.locate(one.shard, one.epoch, one.key)
+            let key = stableHash(store.key.bytes)
+            let isValid = store.absenceWatches.isValid(one.sequencer, for: key, in: owned) {
+                // The entry of a write that was withdrawn may never come.
+                $0 > store.state.applied.index && requests.isWritten(key)
+            }
+            if isValid { watched[index].sequencer = .zero }
+        }
+        var writer = ByteWriter(reserving: operation.bytes.count)
+        writer.writeRaw(
+            UnsafeRawBufferPointer(rebasing: operation.bytes.dropLast(operation.value.count)))
+        writer.writeTransaction(watched: watched, operations: transaction.encodedCount)
+        writer.writeRaw(UnsafeRawBufferPointer(rebasing: operation.bytes[writer.count...]))
+        return writer.take()
+    }
+
+    /// Throws below format version 2, whose log entries the first release cannot read. A router that sends such an
+    /// operation has already seen the upgrade, so a retry succeeds soon.
+    private func checkFormatVersion() throws(DatabaseError) {
+        guard context.formatVersion < .loggedUpdates else { return }
+        throw DatabaseError(
+            .unavailable,
+            "this feature requires cluster format version 2, but the cluster is at"
+                + " \(context.formatVersion.rawValue): see kvctl upgrade status"
+        )
+    }
+
+    /// Describes the record under `store.key` on which the operation depends. Throws if the operation is malformed.
+    private func subject(_ operation: ClientOperation, looksUp: Bool = true) throws(DatabaseError)
+        -> RequestQueue.Subject
+    {
+        let key = store.key.bytes
+        return RequestQueue.Subject(
+            keyHash: stableHash(key),
+            presentBytes: looksUp
+                ? try store.engine.get(key) { $0?.count ?? 0 } : Limits.valueBytesMax,
+            demand: try operation.demand())
+    }
+
+    private func log(
+        _ operation: UnsafeRawBufferPointer, _ subjects: [RequestQueue.Subject], _ waiter: Waiter,
+        recordCount: Int = 1
+    ) throws(DatabaseError) -> Bool {
+        if let lack = raft.disk.lackOfSpace, subjects.contains(where: \.demand.needsSpace) {
+            throw lack
+        }
+        if waiter.slot >= 0,
+            subjects.contains(where: { reservations.isReserved($0.keyHash) })
+        {
+            return false
+        }
+        let responseBytes = subjects.reduce(0) {
+            $0 + ($1.demand.answersValue ? $1.presentBytes : 0)
+        }
+        guard sessions[waiter]?.isBusy(for: responseBytes) != true else { return false }
+        switch requests.update(operation, subjects, waiter, recordCount: recordCount) {
+        case .taken: raft.markDirty()
+        case .full: return false
+        case .refused: throw queueIsFull()
+        }
+        guard !store.absenceWatches.isEmpty else { return true }
+        let entry = lastQueuedEntry
+        for subject in subjects where subject.demand.needsSpace {
+            store.absenceWatches.didQueueWrite(subject.keyHash, at: entry)
+        }
+        return true
+    }
+
+    /// Queues a read behind the pending writes of its key, if there are any.
+    func orderRead(
+        _ operation: ClientOperation, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
+    )
+        -> RequestQueue.ReadPlace
+    {
+        requests.read(operation.bytes, keyHash: keyHash, presentBytes: presentBytes, waiter)
+    }
+
+    /// Queues a read of several keys behind the last pending write to any of them, if there is one.
+    func orderRead(
+        _ operation: ClientOperation, of subjects: [RequestQueue.Subject], _ waiter: Waiter
+    )
+        -> RequestQueue.ReadPlace
+    {
+        requests.read(operation.bytes, of: subjects, waiter)
+    }
+
+    // MARK: Batching
+
+    /// Queues a write for this turn's entry. `keyHash` is the hash of the storage key, or nil for a command of the
+    /// controller. `recordBytes` is the size of the records that the write reads and rewrites.
+    func enqueue(
+        _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, waiter: Waiter, recordBytes: Int = 0
+    ) throws(DatabaseError) {
+        guard requests.write(operation, keyHash: keyHash, waiter, recordBytes: recordBytes) else {
+            throw queueIsFull()
+        }
+        raft.markDirty()
+    }
+
+    /// Queues a log operation that needs no response.
+    func enqueue(unawaited operation: Bytes, keyHash: UInt64? = nil, recordBytes: Int = 0)
+        throws(DatabaseError)
+    {
+        try operation.withRawBytes { (bytes) throws(DatabaseError) in
+            try enqueue(bytes, keyHash: keyHash, waiter: .noOne, recordBytes: recordBytes)
+        }
+    }
+
+    /// Queues a command. Throws if the format version or the queue does not allow it.
+    func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
+        let isQueued = try command.encoded(for: store.group, at: context.formatVersion)
+            .withUnsafeBytes {
+                bytes in
+                HandoverStep(command) == nil
+                    ? requests.write(bytes, keyHash: nil, waiter)
+                    : requests.writeAlone(bytes, waiter)
+            }
+        guard isQueued else { throw queueIsFull() }
+        raft.markDirty()
+    }
+
+    /// Queues a record that was read from the former owner of an importing shard.
+    func enqueueImport(
+        _ record: ShardRecords.Record, _ owned: OwnedShard
+    ) throws(DatabaseError) {
+        let prefix = owned.partitioning.prefixByteCount
+        guard record.routedKey.count >= prefix, owned.shard.range.contains(record.routedKey) else {
+            throw DatabaseError(
+                .malformed,
+                "invalid shard copy: received a record outside the key range of shard \(owned.shard.id)"
+            )
+        }
+        var writer = ByteWriter(reserving: 64 + record.routedKey.count + record.body.count)
+        record.routedKey.withUnsafeBytes { routedKey in
+            record.body.withUnsafeBytes { body in
+                ImportedRecord(
+                    shard: owned.shard.id, epoch: owned.shard.epoch,
+                    key: UnsafeRawBufferPointer(rebasing: routedKey[prefix...]),
+                    sequencer: record.sequencer, flags: body[0],
+                    value: UnsafeRawBufferPointer(rebasing: body[1...])
+                ).encode(for: store.group, into: &writer)
+            }
+        }
+        let key = StorageLayout.key(store.id, owned.shard.table, record.routedKey)
+        let hash = key.withUnsafeBytes { stableHash($0) }
+        try enqueue(unawaited: writer.bytes, keyHash: hash)
+    }
+
+    /// Queues the command that ends a slice of an import, and returns the index of its entry.
+    func enqueueSlice(_ command: Bytes) throws(DatabaseError) -> LogIndex {
+        // Counting as a full entry keeps it alone in one, where followers look for it.
+        let isQueued = command.withUnsafeBytes {
+            requests.write($0, keyHash: nil, .noOne, recordCount: RequestQueue.entryOperationsMax)
+        }
+        guard isQueued else { throw queueIsFull() }
+        raft.markDirty()
+        return lastQueuedEntry
+    }
+
+    /// Starts a new entry for the effects of programs, and returns the index that it will have.
+    func beginEntry() -> LogIndex { requests.beginEntry(after: raft.core.lastPosition.index) }
+
+    /// Adds an operation to the entry that `beginEntry` has started, whatever its size.
+    func extendEntry(_ operation: Bytes, _ waiter: Waiter) {
+        operation.withUnsafeBytes { requests.extendEntry($0, waiter) }
+    }
+
+    /// Makes this turn log an entry, even an empty one. `waiter` gets a response when that entry is committed.
+    func logMark(_ waiter: Waiter? = nil) {
+        requests.mark(waiter)
+        raft.markDirty()
+    }
+
+    private static let expiry = {
+        var writer = ByteWriter()
+        RecordUpdate(.expire).encode(into: &writer)
+        return writer.take()
+    }()
+
+    /// Logs the expiry of a record, or of fields of an inline hash, so that it holds for every later leader. `hash` is the
+    /// hash of the storage key. `recordBytes` is the size of an inline hash that may keep other fields.
+    func logExpiry(
+        of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int = 0
+    ) throws(DatabaseError) {
+        var writer = ByteWriter(reserving: ClientOperation.headerByteCount + routedKey.count + 1)
+        routedKey.withUnsafeBytes { routedKey in
+            let key = UnsafeRawBufferPointer(
+                rebasing: routedKey[owned.partitioning.prefixByteCount...])
+            Self.expiry.withUnsafeBytes {
+                writer.writeOperation(
+                    group: store.group, shard: owned.shard.id, epoch: owned.shard.epoch,
+                    code: .updateName, key: key, value: $0)
+            }
+        }
+        try enqueue(unawaited: writer.bytes, keyHash: hash, recordBytes: 2 * recordBytes)
+        context.metrics.expiredRecords.increment()
+    }
+
+    func queueIsFull() -> DatabaseError {
+        context.metrics.groupQueueFull.increment()
+        return DatabaseError(.overloaded, "the write queue of group \(store.group) is full")
+    }
+
+    // MARK: Proposing
+
+    /// The wall clock for this turn's entries. Each turn gets a timestamp of its own, also while the clock is behind:
+    /// a database is restored to the end of a timestamp, which then includes no later turn.
+    var nextWallClock: UInt64 { max(context.versionTime, clock.floor.time + 1) }
+
+    /// Encodes the turn's batches as entries for the core. Their sequencers are issued here, in log order.
+    func makePayloads(wallClock: UInt64) -> [Bytes] {
+        var payloads: [Bytes] = []
+        var writes = 0
+        let now = context.now
+        for index in requests.unlogged.indices {
+            let count = UInt32(requests.unlogged[index].count)
+            if let oldest = requests.unlogged[index].waiters.first, oldest.slot >= 0 {
+                context.metrics.proposeWait.observe(oldest.age(at: now))
+            }
+            // An empty one is a mark, which has a sequencer too.
+            let base = clock.issue(max(1, count), wallClock: wallClock)
+            raft.invariant(base > store.state.floor, "new sequencers are above all applied ones")
+            payloads.append(requests.takePayload(of: index, base: base))
+            context.metrics.proposedOperations.increment(by: UInt64(count))
+            writes += Int(count)
+        }
+        costs.charge(
+            counter.unchargedWrites, entries: payloads, writes: writes,
+            followers: max(0, raft.core.membership.voters.count - 1))
+        return payloads
+    }
+
+    /// The core has appended the `count` entries of `makePayloads`, the first of them at `position`.
+    func didLog(_ count: Int, from position: LogPosition) {
+        precondition(count == requests.unlogged.count)
+        requests.didLog(from: position, at: context.now)
+    }
+
+    func didBecomeLeader() {
+        orphansUntil = .distantFuture
+        clock.observe(store.state.floor)
+    }
+
+    func didLoseLeadership() {
+        if requests.hasLogged { orphansUntil = context.now + Self.orphansKept }
+    }
+
+    // MARK: Completing
+
+    /// Returns the requests in the entry that is about to be applied, if they were proposed here. Fails the requests
+    /// whose entries it has replaced.
+    func settle(_ position: LogPosition) -> RequestQueue.Batch? {
+        let settlement = requests.settle(position)
+        for batch in settlement.unknown { leaveUnknown(batch, Self.leadershipLost) }
+        for batch in settlement.replaced { refuse(batch) }
+        let applied = settlement.applied
+        store.changes.proposed = applied?.proposed ?? .origin
+        if let applied {
+            context.metrics.commitDuration.observe(raft.backlog.lastCame - applied.proposed)
+            context.metrics.proposalsCommitted.increment()
+            for waiter in applied.marks { responder.finishCommand(waiter) }
+        }
+        return applied
+    }
+
+    /// Responds to the writes of the batch that the store has just committed, whose application began at `applying`.
+    func complete(_ changes: EngineChanges, applying: Instant, applied: Instant) {
+        let slowBound = context.times.slowBound
+        for outcome in changes.outcomes where outcome.waiter.slot >= 0 {
+            guard slowBound.isPassed(by: outcome.waiter.age(at: applied)) else { continue }
+            context.times.keep(
+                WriteStages(
+                    group: store.group, proposed: outcome.proposed,
+                    committed: raft.backlog.lastCame,
+                    applying: applying, applied: applied), of: outcome.waiter)
+        }
+        clock.observe(store.state.floor)
+        for number in changes.settled { settledWrites.record(number) }
+        for outcome in changes.outcomes { reply(outcome) }
+    }
+
+    private func reply(_ outcome: EngineChanges.Outcome) {
+        if let number = outcome.inherited, (outcome.error?.code).settlesWrite {
+            settledWrites.record(
+                SettledWrites.Outcome(
+                    error: outcome.error, found: outcome.found, sequencer: outcome.sequencer,
+                    response: outcome.response, previous: outcome.previous), of: number)
+        }
+        if let error = outcome.error {
+            responder.reply(outcome.waiter, error: error, sequencer: outcome.sequencer)
+        } else if outcome.waiter.acks == .all {
+            holdForAll(outcome)
+        } else {
+            outcome.response.withUnsafeBytes {
+                responder.reply(
+                    outcome.waiter, flags: outcome.found ? .found : [],
+                    sequencer: outcome.sequencer, payload: $0)
+            }
+        }
+    }
+
+    /// Responds to the writes that need only the leader's disk, once that has them. A leader without its lease may have a
+    /// successor that lacks them. Unconfirmed reads may precede them, and must get their responses first.
+    func respondAlone() {
+        guard requests.hasAlone else { return }
+        let now = context.now
+        guard !raft.isFailed, raft.core.canServeReads(at: now),
+            !responder.unconfirmed.hasRead(of: store.group)
+        else {
+            return
+        }
+        let responses = requests.takeAlone(
+            through: raft.core.stored, committed: raft.core.commit,
+            lagMax: context.limits.tuning.leaseDuration, at: now
+        )
+        for (waiter, sequencer) in responses {
+            responder.reply(waiter, flags: .byLeader, sequencer: sequencer)
+        }
+    }
+
+    /// Holds the response to an applied write until every voter has it. Only a leader can find that out.
+    private func holdForAll(_ outcome: EngineChanges.Outcome) {
+        let response = PendingFullAcks.Outcome(
+            waiter: outcome.waiter, found: outcome.found, sequencer: outcome.sequencer,
+            payload: outcome.response)
+        guard raft.isLeader else { return send(response, []) }
+        fullAcks.hold(response, until: store.state.applied.index, at: context.now)
+        raft.awaitAllVoters(through: store.state.applied.index)
+    }
+
+    /// Sends the held responses whose writes every voter has, and all of them once the leadership is lost.
+    func respondForAll() {
+        guard !fullAcks.isEmpty else { return }
+        let stored = raft.isLeader ? raft.core.storedByAll : raft.core.lastStoredByAll
+        for response in fullAcks.release(through: stored) { send(response, .byAll) }
+        guard !raft.isLeader else { return }
+        for response in fullAcks.takeAll() { send(response, []) }
+    }
+
+    /// Forgets old outcomes, and stops waiting for voters that are overdue. Call every second.
+    func expire() {
+        settledWrites.age(at: context.now)
+        for response in fullAcks.takeOverdue(at: context.now) { send(response, []) }
+        if fullAcks.isBlocked, raft.core.straggler(at: context.now) == nil {
+            fullAcks.recordAllVotersPresent()
+        }
+    }
+
+    /// Without `.byAll` in `flags`, the router reports that not every replica has confirmed the write.
+    private func send(_ response: PendingFullAcks.Outcome, _ flags: ResponseFlags) {
+        response.payload.withUnsafeBytes {
+            responder.reply(
+                response.waiter, flags: response.found ? flags.union(.found) : flags,
+                sequencer: response.sequencer, payload: $0)
+        }
+    }
+
+    // MARK: Failing
+
+    /// Refuses the writes that are not logged yet, which their routers may repeat.
+    func refuseUnlogged() {
+        counter.unchargedWrites.removeAll()
+        for batch in requests.removeUnlogged() { refuse(batch) }
+    }
+
+    /// Fails the logged requests with `error`, because the replica stops. Applied writes get their responses.
+    func abandonLogged(_ error: DatabaseError) {
+        for response in fullAcks.takeAll() { send(response, []) }
+        failLogged(error)
+    }
+
+    /// Fails the requests of a former leadership whose outcome no later entry has shown.
+    func failOrphans() { failLogged(Self.leadershipLost) }
+
+    private func failLogged(_ error: DatabaseError) {
+        orphansUntil = .distantFuture
+        for batch in requests.removeLogged() { leaveUnknown(batch, error) }
+    }
+
+    /// Refuses the requests of a batch that no replica will apply.
+    private func refuse(_ batch: RequestQueue.Batch) {
+        context.metrics.proposalsRefused.increment()
+        for waiter in batch.waiters + batch.marks { raft.respondNotLeader(waiter) }
+        for read in batch.reads { raft.respondNotLeader(read.waiter) }
+    }
+
+    /// Fails the requests of a batch that may or may not be committed.
+    private func leaveUnknown(_ batch: RequestQueue.Batch, _ error: DatabaseError) {
+        context.metrics.proposalsUnknown.increment()
+        for waiter in batch.waiters + batch.marks { responder.reply(waiter, error: error) }
+        for read in batch.reads { raft.respondNotLeader(read.waiter) }
+    }
+}
+
+extension DatabaseError {
+    /// The response to a logged request whose replica stopped with this error. Its router must not repeat it.
+    var asUnknownOutcome: DatabaseError {
+        DatabaseError(
+            .unknownOutcome, "the replica stopped before the request completed: \(message)")
+    }
+}

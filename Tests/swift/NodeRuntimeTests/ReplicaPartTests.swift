@@ -1,0 +1,144 @@
+// The parts of a replica, constructed without a `GroupReplica` or a node.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import Testing
+import Threads
+import ValueCore
+import WireProtocol
+
+@testable import NodeRuntime
+
+@Suite struct ReplicaPartTests {
+    private let parts: PartFixture
+    private let data: StoreFixture
+    private let controllers: ControllerLinks
+    private let turns: TurnQueue
+    private let intake: RequestIntake
+    private let raft: RaftDriver
+    private let writes: WritePipeline
+    /// Its response asks for a heartbeat, which `hasResponded` observes.
+    private let command = Waiter(slot: Waiter.commandSlot, generation: 1, token: 1)
+
+    init() throws {
+        let (parts, data) = (try PartFixture(), try StoreFixture())
+        let (context, replicas, sessions) = (parts.context, GroupReplicas(), RouterSessions())
+        let (controllers, vitals) = (ControllerLinks(context), VitalsProbe())
+        let quorum = QuorumService(
+            context, replicas: replicas, sessions: sessions, controllers: controllers,
+            sizes: Maintenance(context, replicas: replicas, disks: []).sizes,
+            archiveReads: ArchiveReads(context, replicas: replicas))
+        let responder = Responder(
+            context, sessions: sessions, controllers: controllers, quorum: quorum, observer: nil)
+        let costs = RequestCosts(
+            context, replicas: replicas, sessions: sessions, disks: [], vitals: vitals,
+            load: LoadMeter(seed: 1, now: context.now), seed: 1)
+        (self.parts, self.data, self.controllers) = (parts, data, controllers)
+        turns = TurnQueue(context.loop, replicas: replicas)
+        intake = RequestIntake(
+            context, replicas: replicas, sessions: sessions, responder: responder, costs: costs,
+            quorum: quorum, disks: [], vitals: vitals,
+            readers: Helpers(name: "read", countMax: 0, processors: 1), observer: nil)
+        var hardState = HardState()
+        hardState.term = Term(1)
+        let state = data.store.state
+        raft = RaftDriver(
+            data.store, on: parts.disk,
+            restored: RestoredState(
+                hardState: hardState, applied: state.applied, membership: state.membership,
+                entries: [], compacted: state.applied), context, responder: responder,
+            controllers: controllers, turns: turns, observer: nil)
+        writes = WritePipeline(raft, responder: responder, sessions: sessions, costs: costs)
+    }
+
+    private func hasResponded() -> Bool { controllers.flush() }
+
+    private func makeReader() -> RecordReader {
+        RecordReader(
+            raft, writes: writes, responder: intake.responder, sessions: intake.sessions,
+            costs: intake.costs)
+    }
+
+    @discardableResult
+    private func put(_ key: String, _ waiter: Waiter) throws -> Bool {
+        try data.with(data.bytes(.put, key, [1])) {
+            _ = try data.store.locate($0)
+            return try writes.admitWrite($0, waiter)
+        }
+    }
+
+    @Test func theOnlyVoterCommitsOnceItsLogIsDurable() {
+        let raft = raft
+        func step(_ event: ReplicationCore.Event) {
+            raft.step(event, at: raft.context.now)
+            raft.persistAndSend(isAwaited: true)
+            _ = raft.finishEffects {}
+            raft.disk.submit()
+        }
+        parts.disk.stageCreation(data.store.group, data.store.replica) { step(.nominate(Term(2))) }
+        parts.disk.didBecomeDurable = { _, _, ticket in step(.persisted(ticket)) }
+        parts.disk.submit()
+        parts.run {
+            step(.tick)
+            return !raft.backlog.entries.isEmpty
+        }
+        #expect(raft.isLeader && raft.backlog.entries.map(\.kind) == [.noop] && !turns.isEmpty)
+    }
+
+    @Test func noOtherNodeMaySendForAMember() {
+        #expect(!raft.acceptSender(ReplicaID(1), at: NodeID(2)))
+        #expect(raft.acceptSender(ReplicaID(5), at: NodeID(2)))
+        #expect(raft.nodeOf(ReplicaID(5)) == NodeID(2))
+        #expect(raft.isPlausible(Term(1 << 20)) && !raft.isPlausible(Term(1 << 40)))
+    }
+
+    @Test func theWritesOfATurnShareOneEntry() throws {
+        try put("a", .noOne)
+        try put("b", .noOne)
+        let payloads = writes.makePayloads(wallClock: writes.nextWallClock)
+        #expect(payloads.count == 1 && raft.isDirty)
+        #expect(try payloads[0].withUnsafeBytes { try CommandBatch($0).count } == 2)
+    }
+
+    @Test func aLoggedWriteOutlivesTheLeadershipForAWhile() throws {
+        try put("a", command)
+        _ = writes.makePayloads(wallClock: writes.nextWallClock)
+        writes.didLog(1, from: LogPosition(index: LogIndex(2), term: Term(1)))
+        writes.refuseUnlogged()
+        writes.didLoseLeadership()
+        #expect(!hasResponded() && writes.orphansUntil != .distantFuture)
+        writes.failOrphans()
+        #expect(hasResponded() && writes.requests.isEmpty)
+    }
+
+    @Test func anOrderedReadWaitsOnlyForWritesOfItsKey() throws {
+        let reader = makeReader()
+        try put("a", .noOne)
+        for (key, isImmediate) in [("b", true), ("a", false)] {
+            try data.with(data.bytes(.get, key, [])) {
+                _ = try reader.read($0, data.store.locate($0), command, isOrdered: true)
+            }
+            #expect(hasResponded() == isImmediate)
+        }
+    }
+
+    @Test func aReadOfAnImportingShardWaitsUntilTheLeadershipEnds() throws {
+        let importer = ShardImporter(
+            raft, writes: writes, records: makeReader(), intake: intake,
+            shardReads: ShardReadServer(parts.context, replicas: intake.replicas))
+        let importing = OwnedShard(
+            shard: data.shard, partitioning: .range,
+            phase: .importing(from: .group(GroupID(2)), floor: data.at(1), cursor: []))
+        let waits = try data.with(data.bytes(.get, "a", [])) { operation -> [Bool] in
+            let owned = try data.store.locate(operation)
+            return try [owned, importing].map {
+                try importer.waitsForFormerOwner(operation, $0, command)
+            }
+        }
+        #expect(waits == [false, true] && importer.hasFetches && !hasResponded())
+        importer.abandon()
+        #expect(importer.isIdle && hasResponded())
+    }
+}
