@@ -14,7 +14,7 @@ import SystemdSupport
 import Trust
 
 public enum NodeMain {
-    /// Beside those that every daemon has.
+    /// The node's settings, beside those that every daemon has.
     static let settings: [Setting] =
         ownSettings + CommonSettings.dataBackup + KeyringSettings.memberDeclarations
         + KeyringSettings.declarations(directory: "`security` in each data directory")
@@ -195,8 +195,8 @@ extension NodeSettings {
         }
     }
 
-    /// As what the cluster knows the node whose directories these are; empty when that is not there any more,
-    /// nil for a new node.
+    /// The name and zone under which the cluster knows the node of these directories. They are empty if that record is gone,
+    /// and the result is nil for a new node.
     private static func known(in directories: [String]) -> (name: String, zone: String)? {
         guard let known = try? DataDirectories(directories).known else { return nil }
         let books = directories.compactMap { directory in
@@ -212,7 +212,7 @@ extension NodeSettings {
         return (node?.name ?? "", node?.zone ?? "")
     }
 
-    /// Takes over what a running node follows.
+    /// Adopts the settings that can change while the node runs.
     mutating func follow(_ settings: Settings) {
         checkpointBytes = settings.integer("log.checkpoint")
         copyBytesPerSecond =

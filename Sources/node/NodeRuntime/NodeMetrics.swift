@@ -49,9 +49,9 @@ struct NodeMetrics: Sendable {
     let rangesRepaired: Counter
     let hintsDelivered: Counter
     let rangeRounds: Counter
-    /// From proposing an entry to its commit.
+    /// The time from proposing an entry to its commit.
     let commitDuration: DurationHistogram
-    /// One batch into an engine.
+    /// The time to write one batch to an engine.
     let applyDuration: DurationHistogram
     let syncDuration: DurationHistogram
     let checkpointDuration: DurationHistogram
@@ -60,11 +60,11 @@ struct NodeMetrics: Sendable {
     let proposeWait: DurationHistogram
     let logWait: DurationHistogram
     let applyWait: DurationHistogram
-    /// By `LeadershipReason`.
+    /// The counters, indexed by `LeadershipReason`.
     private let leaderChanges: [Counter]
-    /// By `RequestKind`, and within it by `RequestResult`.
+    /// The counters, indexed by `RequestKind` and then by `RequestResult`.
     private let requests: [Counter]
-    /// By `RequestKind`.
+    /// The histograms, indexed by `RequestKind`.
     private let durations: [DurationHistogram]
     private let slow: [Counter]
 
@@ -220,7 +220,7 @@ struct NodeMetrics: Sendable {
         applyWait = wait("apply")
     }
 
-    /// Counts so many answers that are alike.
+    /// Counts `count` responses with the same kind, result and duration.
     func count(_ count: Int, _ kind: RequestKind, _ result: RequestResult, took: Nanoseconds) {
         requests[Int(kind.rawValue) * RequestResult.allCases.count + Int(result.rawValue)]
             .increment(by: UInt64(count))

@@ -4,14 +4,14 @@ import DataBackup
 import KVBase
 import Trust
 
-/// What a node is told by its configuration.
+/// The node's configuration, parsed and validated.
 struct NodeSettings: Sendable {
-    /// What a person should look at.
+    /// Problems with the settings that are logged for the operator.
     var warnings: [String]
     var name: String
     var dataDirectories: [String]
     var rpcAddress: SocketAddress
-    /// What others are told instead.
+    /// The address that is announced to other processes in place of `rpcAddress`.
     var announcedAddress: SocketAddress?
     /// Empty when there is no admin HTTP.
     var adminAddress: String
@@ -23,7 +23,7 @@ struct NodeSettings: Sendable {
     var isSpare: Bool
     /// Log bytes of a disk after which its engines are made durable.
     var checkpointBytes: Int
-    /// Entries kept in memory behind that point for followers that lag a little.
+    /// The bytes of checkpointed entries that stay in memory for followers that lag a little.
     var retainedBytes: Int
     /// Most bytes of entries kept on each disk for replicas that are further behind.
     var spillBytes: Int
@@ -33,13 +33,13 @@ struct NodeSettings: Sendable {
     var cacheBytes: Int
     /// Most look-ups in engines at a time, that of the loop included. Above zero.
     var readThreads: Int
-    /// A request that takes longer is told in the log; zero tells none.
+    /// A request that takes longer is logged as slow. Zero turns that off.
     var slowRequest: Nanoseconds
-    /// Between two checks of data at rest; zero for none but those that are asked for.
+    /// The time between two scrubs of a disk. With zero, scrubs run only on request.
     var scrubPeriod: Nanoseconds
     /// Most bytes per second that the check of one disk reads. Above zero.
     var scrubBytesPerSecond: UInt64
-    /// Nil: this node stores nothing of a backup of the data.
+    /// The destination of data backups; nil if this node uploads none.
     var dataBackup: DataBackupDestination?
     /// The most bytes of changes that wait on disk to be stored there.
     var backupSpoolBytes: UInt64

@@ -231,8 +231,7 @@ extension Member {
 }
 
 extension HostedReplica {
-    /// The follower that is furthest, to hand the leadership to; nil when none follows closely. One
-    /// that does not answer would only keep the group from working.
+    /// The most up-to-date follower that responds, as the target of a leadership transfer; nil if there is none.
     func bestSuccessor(at now: Instant) -> ReplicaID? {
         core.progress
             .filter { $0.state == .replicate && isAnswering($0, at: now) }
@@ -240,7 +239,7 @@ extension HostedReplica {
             .member.replica
     }
 
-    /// Whether a voter answers, which follows closely or may come to.
+    /// Whether another voter responds, even one that is still catching up.
     func hasSuccessor(at now: Instant) -> Bool { !successors(at: now).isEmpty }
 
     /// The other voters that respond.
@@ -253,6 +252,6 @@ extension HostedReplica {
             && follower.acknowledgedAt.map { now - $0 < Self.answersWithin } ?? false
     }
 
-    /// Followers answer each heartbeat.
+    /// A follower responds to every heartbeat, so one that is silent for this long counts as unreachable.
     private static var answersWithin: Nanoseconds { .milliseconds(500) }
 }

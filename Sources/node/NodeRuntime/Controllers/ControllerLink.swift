@@ -26,8 +26,8 @@ protocol ControllerLinkDelegate: AnyObject {
     func follow(_ update: MapUpdate) -> Bool
 }
 
-/// One connection to one controller. The node keeps one for each configured controller and registers
-/// with the one that acts; heartbeats go where it is registered.
+/// The connection to one controller. A node has one for each configured controller, registers with the active one, and sends
+/// its heartbeats there.
 final class ControllerLink {
     private unowned let delegate: any ControllerLinkDelegate
     private let context: NodeContext
@@ -36,17 +36,17 @@ final class ControllerLink {
     private let sizes: SizeScanner
     private var client: RPCClient?
     private(set) var isRegistered = false
-    /// The other side was asked to take this node in, and has not said since that it does not act.
+    /// Whether a registration was sent, and the controller has not said since that it is a standby.
     private var isAsked = false
     private var sequence: UInt64 = 0
-    /// This controller has figures of all shards up to this one; nil: of all.
+    /// The controller has the reports of all shards up to this one; nil if it has all.
     private var sentThrough: ShardID? = ShardID.none
     /// The newest report of the load that was sent here.
     private var loadNumber: UInt64 = 0
     private var telemetryCursor = TelemetryOutbox.Cursor()
     private var lastError: DatabaseError?
     private let address: SocketAddress
-    /// When it answered last as the one that acts. One that is frozen keeps its connection.
+    /// When the controller last responded as the active one. A frozen controller keeps its connection.
     private var heardAt: Instant?
 
     init(
@@ -76,7 +76,6 @@ final class ControllerLink {
             isRegistered: isRegistered, heardAt: heardAt, problem: lastError?.message)
     }
 
-    /// The node shuts down.
     func close() {
         client?.connection?.close(.nodeStops)
         client?.close()
@@ -128,7 +127,7 @@ final class ControllerLink {
 
     func sendTelemetry() { telemetry.send(on: client?.connection, after: &telemetryCursor) }
 
-    /// Compares clocks with the controller, when it acts.
+    /// Compares clocks with the controller, if it is the active one.
     func ping(clockOffset: Int64?) {
         guard isRegistered else { return }
         client?.connection?.ping(clockOffset: clockOffset)
@@ -241,7 +240,7 @@ extension ControllerLink: RPCConnectionDelegate {
 }
 
 extension DatabaseError {
-    /// Whether a controller does not want this node, rather than not being there or not acting.
+    /// Whether the error means that a controller rejects this node, rather than being unreachable or a standby.
     fileprivate var isRefusal: Bool {
         switch code {
         case .refused, .fenced, .invalidRequest, .unauthenticated: true

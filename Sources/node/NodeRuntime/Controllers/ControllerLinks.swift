@@ -22,18 +22,18 @@ final class ControllerLinks {
     func open(_ links: [ControllerLink]) { self.links = links }
     func close() { for link in links { link.close() } }
 
-    /// A controller that acts has taken this node in.
+    /// Whether an active controller has accepted this node's registration.
     var isRegistered: Bool { links.contains(where: \.isRegistered) }
     var connectedCount: Int { links.count(where: \.isConnected) }
     var canReport: Bool { links.contains(where: \.canReport) }
     var statuses: [NodeStatus.ControllerStatus] { links.map(\.status) }
-    /// Why no controller takes this node, as the last one said that was asked.
+    /// The reason for the last rejected registration; nil while the node is registered.
     var refusal: String? { isRegistered ? nil : lastRefusal }
 
-    /// `reason`: nil when the controller took this node in.
+    /// Records the response to a registration. `reason` is nil if it was accepted.
     func didAnswer(refusal reason: String?) { lastRefusal = reason }
 
-    /// False when a newer controller has commanded.
+    /// Records the term of a controller's commands. Returns false if a controller with a higher term has sent any.
     func accept(_ term: Term) -> Bool {
         guard term >= self.term else { return false }
         self.term = term
@@ -61,7 +61,7 @@ final class ControllerLinks {
         for link in links { link.send([outcome]) }
     }
 
-    /// The turn ends. Whether there were heartbeats.
+    /// Sends the turn's outcomes, and heartbeats if they were requested. Returns whether it sent heartbeats.
     func flush() -> Bool {
         if !outcomes.isEmpty {
             let outcomes = outcomes
@@ -73,7 +73,7 @@ final class ControllerLinks {
         return true
     }
 
-    /// Also to standbys, so that the history survives a failover.
+    /// Sends telemetry to all controllers, including standbys, so that the history survives a failover.
     func sendTelemetry() { for link in links { link.sendTelemetry() } }
 
     func ping(clockOffset: Int64?) { for link in links { link.ping(clockOffset: clockOffset) } }

@@ -10,17 +10,17 @@ import StorageAPI
 struct AppliedChanges: Sendable {
     struct Part: Sendable {
         var run: GroupRun
-        /// Where its batch begins.
+        /// The offset in `batches` at which the part's batch begins.
         var start: Int
-        /// In `noted`.
+        /// The part's indices in the recorded changes.
         var noted: Range<Int>
-        /// What changed besides, in a stream.
+        /// The changed floors of quorum shards, which only streams have.
         var floors: [RecordChange] = []
     }
 
     var batches: KeptBatches
     var noted: [EngineChanges.RecordedChange]
-    /// In the order in which they were applied.
+    /// The batches' parts, in the order in which they were applied.
     var parts: [Part]
     var time: Instant
 

@@ -22,7 +22,7 @@ final class BackupAgent {
     private let memoryBytes: UInt64
     /// Nil without a backup destination, and until the format version allows data backups.
     private(set) var capture: ChangeCapture?
-    /// It is created by the first `tick` that finds a capture.
+    /// The base backup's page copier, created by the first `copyPages` that finds a capture.
     private(set) var pages: PageCopies?
     private var watermarks: [GroupID: WatermarkSchedule] = [:]
 
@@ -60,8 +60,8 @@ final class BackupAgent {
         }
     }
 
-    /// Hands over what the logs tell of the time before the start. `found`: all replicas here, none of which has applied
-    /// anything since.
+    /// Passes the changes that were applied before this start to the uploader. No replica in `found` may have applied anything
+    /// since.
     func recover(_ found: [(replica: any HostedReplica, source: SpanSource)]) {
         guard let uploader = capture?.uploader else { return }
         var recovered: [ChangeUploader.Recovered] = []
@@ -110,7 +110,7 @@ final class BackupAgent {
         pages?.close()
     }
 
-    /// What is stored is complete up to the newest mark: so idle groups need marks too.
+    /// Logs marks in idle groups, because a backup is complete only up to each group's newest mark.
     private func markLogs(_ capture: ChangeCapture) {
         let isFullMinute = capture.isFullMinute(context.versionTime)
         for replica in replicas.all where replica.core.canPropose && !replica.isFailed {
@@ -121,7 +121,7 @@ final class BackupAgent {
         }
     }
 
-    /// Other replicas need to hold nothing of what is stored.
+    /// Reports the stored positions to the other replicas, which can then release those changes.
     private func sendProgress(_ progress: [BackupProgress]) {
         var told: [NodeID: [BackupProgress]] = [:]
         for one in progress {
@@ -146,7 +146,7 @@ extension ReplicaLookup {
 }
 
 extension HostedReplica {
-    /// What the backup of the data calls its log.
+    /// The group id under which the data backup stores this replica's log.
     var backedUpGroup: GroupID { store.backedUpGroup }
 }
 

@@ -7,9 +7,10 @@ import NodeCore
 import ReplicationCore
 import StorageAPI
 
-/// There when the node has a place for backups of the data, from format version 4 on. Owned by the node's event loop.
+/// Collects the changes that replicas apply, and delivers them to the uploader. It exists when the node has a backup
+/// destination, from format version 4 on. Owned by the node's event loop.
 final class ChangeCapture {
-    /// With so much a delivery does not wait for the next tick.
+    /// Once this many bytes have collected, they are delivered without waiting for the next tick.
     private static let deliveryBytes = 256 << 10
     static let tickInterval = Nanoseconds.milliseconds(100)
 
@@ -35,7 +36,7 @@ final class ChangeCapture {
         self.loop = loop
     }
 
-    /// `entries` were applied in one batch, which the engine has and `changes` still hold. `before`: where the replica stood.
+    /// Records the batch that applied `entries`, which `changes` must still hold. `before` is the previous applied position.
     func record(
         _ entries: ArraySlice<LogEntry>, of replica: GroupReplica, behind before: LogPosition
     ) {
@@ -63,7 +64,7 @@ final class ChangeCapture {
         if changes.batch.keptByteCount >= Self.deliveryBytes { deliver() }
     }
 
-    /// The replica is here no more. What it applied last is on its way before that is told.
+    /// Stops capturing a removed replica, after delivering its last changes.
     func forget(_ group: GroupID) {
         deliver()
         uploader.forget(group)

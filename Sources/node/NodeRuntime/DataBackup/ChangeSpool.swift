@@ -8,8 +8,8 @@ import ReplicatedLog
 import Synchronization
 import WireProtocol
 
-/// Each object has the name that it will be stored under, and names sort by age. Read by the sender's thread too, otherwise
-/// the uploader's.
+/// Keeps backup objects on the local disk until they are uploaded. Each has its final name, and names sort by age. The
+/// uploader's thread owns it, and the sender's thread also reads it.
 final class ChangeSpool: Sendable {
     private static let noteBytesMax = 16 << 20
 
@@ -20,7 +20,7 @@ final class ChangeSpool: Sendable {
     private let volume: any Volume
     private let names = Mutex<(next: UInt64, byNumber: [UInt64: String])>((1, [:]))
 
-    /// `directory`: of data.
+    /// `directory` is the data directory that holds the spool.
     init(in directory: String, on volume: any Volume, bytesMax: UInt64) {
         self.volume = volume
         objects = DirectoryStore(path: Self.objectPath(in: directory))
@@ -28,7 +28,7 @@ final class ChangeSpool: Sendable {
         self.bytesMax = bytesMax
     }
 
-    /// Removes what a process left that had a place for backups, which this one has not.
+    /// Removes the spool of an earlier process, when this one has no backup destination.
     static func clear(_ directory: String) {
         unlink(notePath(in: directory))
         let objects = DirectoryStore(path: objectPath(in: directory), creates: false)
@@ -65,7 +65,7 @@ final class ChangeSpool: Sendable {
         return add(name)
     }
 
-    /// What waits here must not take the room of the data.
+    /// Throws unless the spool can take `count` more bytes without using the space that the data needs.
     private func expectRoom(for count: Int) throws(DatabaseError) {
         guard let size = volume.space,
             size.freeBytes < DiskSpace.spare(of: size.totalBytes) + UInt64(count)
@@ -98,7 +98,7 @@ final class ChangeSpool: Sendable {
         try DurableFile.replace(notePath, with: writer.take(), bytesMax: Self.noteBytesMax)
     }
 
-    /// Nothing when there is none, or it is damaged: the backup then starts over.
+    /// Reads the saved upload progress. It is empty if the file is missing or damaged, and the backup then starts over.
     func noted() -> [BackupProgress] {
         let bytes = try? DurableFile.read(notePath, bytesMax: Self.noteBytesMax)
         let stored = try? ByteReader.decode(bytes ?? []) { (reader) throws(DatabaseError) in

@@ -18,18 +18,18 @@ import Threads
 import WireProtocol
 
 final class ChangeUploader: Sendable {
-    /// What the event loop wants to know, without waiting.
+    /// The uploader's state, published so that the event loop can read it without waiting.
     struct Outlook: Sendable {
         var report = BackupReport()
-        /// `ChangeTap.neededLog`, of the groups that it knew when it was last durable what is stored.
+        /// `ChangeTap.neededLog`, as of the last time that the upload progress was made durable.
         var neededLog: [GroupID: LogPosition] = [:]
-        /// `ChangeTap.progress`.
+        /// The position up to which each group is stored (`ChangeTap.progress`).
         var progress: [BackupProgress] = []
-        /// When the uploader saw to it last.
+        /// When the uploader last updated this.
         var time = Instant.origin
     }
 
-    /// A replica as a start found it, with a view of its engine.
+    /// A replica's state at startup, with a view of its engine.
     struct Recovered: Sendable {
         var source: SpanSource
         var view: any EngineSnapshot
@@ -43,7 +43,7 @@ final class ChangeUploader: Sendable {
         /// The latest result of `ChangeTap.neededLog`.
         var neededLog: [GroupID: LogPosition] = [:]
         var settledAt = Instant.origin
-        /// Taken since then.
+        /// The bytes of changes received since `settledAt`.
         var unsettledBytes = 0
         /// Why the newest object could not be stored; empty when it was.
         var problem = ""
@@ -51,13 +51,13 @@ final class ChangeUploader: Sendable {
         var pagesDue: [GroupID: UInt32] = [:]
     }
 
-    /// With so much on its way from the loop no burst of writes is lost, and a small machine has room for it.
+    /// The lowest value of `deliveriesMax`: enough for a burst of writes, and small enough for a small machine.
     private static let deliveriesMin = 64 << 20
-    /// For so long the logs wait for an uploader whose disk does not answer.
+    /// How long the logs are retained for an uploader whose disk does not respond.
     private static let silenceMax = Nanoseconds.seconds(120)
     private static let maintenanceInterval = Nanoseconds.seconds(1)
     private static let settleInterval = Nanoseconds.seconds(10)
-    /// With so much it does not wait: a start reads all of the log that was not let go.
+    /// After this many bytes the progress is saved early, because a restart reads all of the log that was not released.
     private static let settleBytes = 64 << 20
 
     let archive: DataArchive
@@ -70,14 +70,14 @@ final class ChangeUploader: Sendable {
     private let outlook: Mutex<Outlook>
     private let thread: WorkerThread
     private let sender: WorkerThread
-    /// Bytes on their way.
+    /// The bytes that the loop has delivered and the thread has not processed yet.
     private let deliveries = Atomic<Int>(0)
-    /// Most of them. When the disk that takes what is too much stands still, the rest is lost to the backup, rather than the node
-    /// to its memory.
+    /// The limit for `deliveries`. If the spool's disk stalls, the backup loses changes rather than the node running out of
+    /// memory.
     private let deliveriesMax: Int
     private let isTicking = Atomic<Bool>(false)
 
-    /// `memoryBytes`: that the process may have.
+    /// `memoryBytes` is the memory that the process may use.
     init(
         _ archive: DataArchive, spool: ChangeSpool, memoryBytes: UInt64, metrics: NodeMetrics,
         log: ComponentLog, now: Instant, ledger: PageLedger = PageLedger()
@@ -99,7 +99,7 @@ final class ChangeUploader: Sendable {
 
     var current: Outlook { outlook.withLock { $0 } }
 
-    /// Up to where logs may be let go at most; nil: as if there were no backup.
+    /// The position up to which each group's log may be released; nil if the backup no longer restricts that.
     func neededLog(at now: Instant) -> [GroupID: LogPosition]? {
         let known = current
         return now - known.time < Self.silenceMax ? known.neededLog : nil
@@ -182,7 +182,7 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    /// On the sender's thread. Why it could not be stored, or nil.
+    /// Uploads a shipment on the sender's thread. Returns the reason of a failure, or nil.
     private func store(_ shipment: ChangeTap.Shipment) -> String? {
         do throws(DatabaseError) {
             let (name, bytes) = try object(shipment)
@@ -255,8 +255,8 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    /// Lets go of what is stored, on disk and in the logs. Notes first that it is: the next process knows no other way from
-    /// there to what it finds.
+    /// Releases the spooled objects and log entries that are uploaded. It saves the progress first, which a restart needs to
+    /// continue.
     private func settle(_ state: inout State) {
         (state.settledAt, state.unsettledBytes) = (state.now, 0)
         do throws(DatabaseError) {

@@ -11,12 +11,12 @@ import ShardCore
 import SystemdSupport
 import Threads
 
-/// Looks what is due, reads it on the scanner's thread, and stores it on a thread of its own, which may wait. Owned by the
-/// loop.
+/// Makes the pages of the base backup: it finds what is due, reads it on the scanner's thread, and uploads it on a thread of
+/// its own. Owned by the loop.
 final class PageCopies {
-    /// Between two looks that found nothing. A table that is created needs no page when that is stored by then.
+    /// The pause after a check that found nothing due. A new table needs no page if its creation is uploaded by then.
     private static let restTime = Nanoseconds.seconds(5)
-    /// After a failure, twice as long each time.
+    /// The first delay after a failure, which doubles with each further one.
     private static let retryMin = Nanoseconds.seconds(1)
     private static let retryMax = Nanoseconds.seconds(60)
 
@@ -25,7 +25,7 @@ final class PageCopies {
     private let uploader: ChangeUploader
     private let thread: WorkerThread
     private var isBusy = false
-    /// Held here alone: no view of an engine may be left when that closes.
+    /// The page being read. This is the only reference, since no view may outlive its engine.
     private var current: (reading: PageReading, replica: any HostedReplica)?
     private var notBefore = Instant.origin
     private var failures = 0
@@ -64,7 +64,7 @@ final class PageCopies {
         }
     }
 
-    /// What the backup has of these keys, if anything, does not lead to the present.
+    /// Schedules new pages for these keys, because their existing pages cannot be rolled forward to the present.
     func renew(_ range: KeyRange, of table: TableID, in group: GroupID) {
         renewed.insert(group)
         publishDue()
@@ -72,7 +72,7 @@ final class PageCopies {
         if !isBusy, failures == 0 { notBefore = .origin }
     }
 
-    /// Controllers wait for it, so it must never be less than there is.
+    /// Publishes the number of due pages. Controllers wait for it to reach zero, so it must never be too low.
     private func publishDue() {
         var told = due
         for group in renewed { told[group] = max(told[group] ?? 0, 1) }
@@ -151,7 +151,7 @@ final class PageCopies {
         notBefore = context.now + time
     }
 
-    /// Has the thread do what may take its time, and goes on with what came of it.
+    /// Runs a job that may block on the upload thread, and continues on the loop with its result.
     private func run<Value: Sendable>(
         _ job: @escaping @Sendable () throws(DatabaseError) -> Value,
         then body: @escaping (Value) -> Void
@@ -174,7 +174,7 @@ final class PageCopies {
         failures += 1
     }
 
-    /// The loop has ended, and whatever waits for the backup was told to end.
+    /// Call after the loop has ended and the requests to the destination were aborted.
     func close() {
         current = nil
         thread.close()

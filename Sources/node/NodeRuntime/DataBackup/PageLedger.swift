@@ -7,12 +7,12 @@ import ReplicationCore
 import ShardCore
 import Synchronization
 
-/// A group whose pages this node takes.
+/// A group whose pages this node uploads.
 struct PageDemand: Sendable {
     var group: GroupID
-    /// Pages are taken of those that are owned.
+    /// The group's shards. Pages are made only of the owned ones.
     var shards: SortedRecords<ShardID, OwnedShard>
-    /// Changes up to there are lost (`UploadReport.gap`): pages in front of it lead nowhere.
+    /// Changes up to this index are lost (`UploadReport.gap`), so older pages cannot be rolled forward.
     var gap: LogIndex
 
     fileprivate var owned: some Sequence<OwnedShard> {
@@ -27,7 +27,8 @@ struct DuePage: Sendable {
     var range: KeyRange
 }
 
-/// Written by the thread that sends changes and by the one that stores pages.
+/// Tracks which key ranges need a new backup page. The thread that uploads changes and the one that uploads pages both write
+/// it.
 final class PageLedger: Sendable {
     /// A shard with keys of which no page is known.
     private struct Stranger: Hashable {
@@ -42,11 +43,11 @@ final class PageLedger: Sendable {
 
     private struct State {
         var books: [GroupID: PageIndex] = [:]
-        /// Whether the backup was asked for their pages. Only when one is met a second time: a table that was created a
-        /// moment ago needs none, and that is known once the log of it is stored.
+        /// Whether each one's pages were looked up. That happens on the second encounter, because a new table needs no page,
+        /// which is known once its log is uploaded.
         var strangers: [Stranger: Bool] = [:]
         var gaps: [GroupID: LogIndex] = [:]
-        /// Whose turn was last.
+        /// The shard that was chosen last, for taking turns.
         var last: (GroupID, ShardID) = (.none, .none)
         let changedBytesMin: UInt64
     }
@@ -57,7 +58,7 @@ final class PageLedger: Sendable {
         state = Mutex(State(changedBytesMin: changedBytesMin))
     }
 
-    /// The changes of a run are stored.
+    /// Records that the changes of a run were uploaded.
     func record(_ run: GroupRun, _ changes: ChangeList) {
         state.withLock { state in
             // Out of the dictionary, so that it is changed in place.
@@ -85,7 +86,7 @@ final class PageLedger: Sendable {
         state.withLock { $0.books[page.header.group, default: PageIndex()].add(page) }
     }
 
-    /// No page of these keys that there is leads to the present: objects are missing.
+    /// Invalidates the existing pages of these keys, because objects that follow them are missing.
     func renew(_ range: KeyRange, of table: TableID, in group: GroupID) {
         state.withLock { $0.books[group, default: PageIndex()].renew(range, of: table) }
     }
@@ -113,7 +114,7 @@ final class PageLedger: Sendable {
         return state.withLock { Self.choose(demands, &$0) }
     }
 
-    /// Forgets groups that others see to, and gives the shards whose pages are to be looked up.
+    /// Forgets the groups that are no longer assigned here, and returns the shards whose pages must be looked up.
     private static func meet(_ demands: [PageDemand], _ state: inout State) -> [DuePage] {
         let groups = Set(demands.map(\.group))
         state.books = state.books.filter { groups.contains($0.key) }

@@ -13,12 +13,12 @@ import Synchronization
 /// reference, which may be the scanner's.
 final class PageReading: Sendable {
     enum Progress: Sendable {
-        /// After a slice of so many bytes.
+        /// The page is incomplete, and the last slice had this many bytes.
         case underWay(UInt64)
         case done(object: Bytes, StoredPage)
-        /// The disk's fault.
+        /// The disk returned an error.
         case failed(DatabaseError)
-        /// The records were read, and no object came of them.
+        /// The records were read, but could not be encoded as an object.
         case unwritten(DatabaseError)
     }
 
@@ -26,7 +26,7 @@ final class PageReading: Sendable {
         var writer: PageWriter
         /// The storage key to go on from.
         var next: Bytes
-        /// The routed key before it.
+        /// The routed key of the last record that was read.
         var last: Bytes = []
         /// The bytes of the records so far.
         var bytes = 0
@@ -37,7 +37,7 @@ final class PageReading: Sendable {
     static let bytesMax = 32 << 20
 
     private let range: KeyRange
-    /// It is one of a stream: tombstones and sequencers belong to it.
+    /// Whether the page belongs to a quorum replica's stream, which includes tombstones and sequencers.
     private let isOfStream: Bool
     private let end: Bytes?
     private let bytesMax: Int
@@ -88,7 +88,7 @@ final class PageReading: Sendable {
         }
     }
 
-    /// `key`: as the page has it.
+    /// Sets `key` to the form in which the page stores `storageKey`.
     private func take(_ storageKey: UnsafeRawBufferPointer, as key: inout Bytes) {
         key.removeAll(keepingCapacity: true)
         if isOfStream {

@@ -9,14 +9,14 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 
-/// A replica as a start found it.
+/// A replica's state and log at startup, from which the changes that were not uploaded are rebuilt.
 struct SpanSource: Sendable {
     var group: GroupID
     var store: StoreID
     var applied: LogPosition
-    /// What the group holds there.
+    /// The group's shards at the applied position.
     var shards: SortedRecords<ShardID, OwnedShard>
-    /// In front of the first of `entries`.
+    /// The position just before the first of `entries`.
     var before: LogPosition
     /// The applied entries that are still in the log.
     var entries: [LogEntry]
@@ -27,8 +27,8 @@ struct SpanSource: Sendable {
         return entry.map { $0.term == position.term } ?? (position.term >= applied.term)
     }
 
-    /// What the entries behind `known` changed, by a view of the engine from before anything else was applied. Nil when it is
-    /// not to be found: keys went with whole shards.
+    /// Rebuilds the changes after `known` from a view taken before anything new was applied. Returns nil if that is impossible,
+    /// because whole shards came or went.
     func read(
         behind known: LogPosition?, from view: any EngineReader
     ) throws(DatabaseError) -> (run: GroupRun, changes: ChangeList)? {
@@ -80,8 +80,7 @@ struct SpanSource: Sendable {
 }
 
 extension SpanSource {
-    /// Without a leader the log holds requests, of which it does not say what became: there the
-    /// backup starts over.
+    /// The log of a quorum replica holds requests without their outcomes, so its backup starts over.
     init(_ log: RecoveredGroup, _ store: ReplicaStore) {
         group = store.backedUpGroup
         self.store = store.id

@@ -5,8 +5,8 @@ import KVBase
 import Synchronization
 import Threads
 
-/// A job carries only the number of its continuation to the other thread. Continuations run on the
-/// loop, in whatever order the jobs end; that of a failed job is dropped and `onError` called.
+/// Runs jobs on worker threads and their continuations on the loop, in the order in which the jobs end. Only a number crosses
+/// threads. The continuation of a failed job is dropped, and `onError` is called.
 final class Completions {
     private(set) var mailbox: Mailbox<(UInt64, DatabaseError?)>
     private var waiting: [UInt64: () -> Void] = [:]
@@ -28,7 +28,7 @@ final class Completions {
         return nextNumber
     }
 
-    /// Has a thread do a job that tells of its own failures, then calls back.
+    /// Runs a job that handles its own failures on `thread`, then calls back on the loop.
     func run(
         on thread: WorkerThread, _ job: @escaping @Sendable () -> Void,
         then body: @escaping () -> Void
@@ -41,7 +41,7 @@ final class Completions {
         }
     }
 
-    /// The same, with what came of the job.
+    /// Runs a job on `thread`, then passes its result to a callback on the loop.
     func fetch<Value: Sendable>(
         on thread: WorkerThread, _ job: @escaping @Sendable () -> Value,
         then body: @escaping (Value) -> Void
@@ -59,7 +59,7 @@ final class Completions {
         let value = Mutex<Value?>(nil)
     }
 
-    /// The job was not begun.
+    /// Drops the continuation of a job that was never started.
     func forget(_ number: UInt64) { waiting[number] = nil }
 
     /// Releases the pending continuations and all that they hold. Call after the loop has ended.

@@ -15,14 +15,14 @@ struct LostDisk {
 /// The data directories of the settings, in their order.
 struct DataDirectories {
     let paths: [String]
-    /// Nil: the node is a new one.
+    /// The identity found in the directories; nil for a new node.
     let known: NodeIdentity.Found?
-    /// What each has; nil for one that is fresh or cannot be read.
+    /// The identity in each directory; nil for one that is fresh or cannot be read.
     private let found: [NodeIdentity.Found?]
     private(set) var lost: [LostDisk] = []
 
-    /// Looks whose they are. Changes nothing: a later version may have written there, and then it throws
-    /// `.newer`. Throws too when they are not those of one node in their places.
+    /// Reads the directories' identities, and changes nothing. Throws `.newer` if a later release has written there, and also
+    /// throws if they belong to different nodes or are in another order than before.
     init(_ paths: [String]) throws(DatabaseError) {
         self.paths = paths
         var found: [NodeIdentity.Found?] = []
@@ -62,7 +62,7 @@ struct DataDirectories {
         return disks
     }
 
-    /// Notes in the directory whose it is, where that is known and not written there yet.
+    /// Writes the node's identity into the directory, if it is known and not there yet.
     private func claim(_ disk: Disk) throws(DatabaseError) {
         guard let known else { return }
         let before = found[disk.index]
@@ -92,9 +92,8 @@ extension LostDisk {
 }
 
 extension DatabaseError {
-    /// Whether a node with other disks starts without the one that this is told of. Only what that disk is the
-    /// reason of costs no more than the disk: a start without descriptors is made again, and what a later
-    /// version wrote is not lost.
+    /// Whether a node with other disks starts without the disk that returned this error. That holds only for faults of the disk
+    /// itself, not for a lack of descriptors or for data of a later release.
     var costsADisk: Bool {
         switch fault {
         case .full, .damaged, .broken: true

@@ -13,20 +13,20 @@ import StorageAPI
 import Synchronization
 import Threads
 
-/// Owned by the node's event loop. An error of the log or an engine that does not pass is final: the disk
-/// is `failed` until the process starts again, and so are its replicas.
+/// One data directory with its log, engines and threads. Owned by the node's event loop. A permanent error of the log or an
+/// engine fails the disk and its replicas until the process restarts.
 final class Disk {
     let index: Int
     let path: String
     let log: any DiskLog
     let volume: any Volume
-    /// Checkpoints, and small files.
+    /// The thread for checkpoints and small files.
     let worker: WorkerThread
-    /// Gives space back: compactions that take long, so that nothing else waits behind them.
+    /// The thread for the long compactions that free space, so that nothing else waits behind them.
     private let reclaimer: WorkerThread
-    /// Counts shards; slow and interruptible, so apart from checkpoints.
+    /// The thread for size scans, which are slow and interruptible, and so kept apart from checkpoints.
     let scanner: WorkerThread
-    /// Reads pages of lists over many ranges, for clients that wait; and how many it has been given.
+    /// The thread that reads list pages over many ranges. `widePages` counts its jobs.
     let lister: WorkerThread
     var widePages = 0
     let transferThreads: TransferThreads
@@ -47,7 +47,7 @@ final class Disk {
     var didBecomeDurable: (GroupID, ReplicaID, PersistTicket) -> Void = { _, _, _ in }
     /// Nil without a data backup.
     weak var checkpointGate: CheckpointGate?
-    /// A store below this was handed out before.
+    /// The next unused store id.
     private(set) var nextStore = StoreID(1)
     private(set) var schedule = CheckpointSchedule(seed: Host.randomSeed())
     private var pacing = WritePacing()
@@ -61,26 +61,26 @@ final class Disk {
     /// For the hints and counters that only RocksDB has; nil for a simulated engine.
     private let lsm: LSMEngine?
     private let engines: [(kind: EngineKind, engine: RemappedEngine)]
-    /// Waiting for the next submission of the log.
+    /// The persists that wait for the log's next submission.
     private var staged: [(group: GroupID, replica: ReplicaID, ticket: PersistTicket)] = []
     private var stagedCreations: [() -> Void] = []
     /// Submitted and not durable yet, oldest first.
     private var inFlight: [Submission] = []
 
     private var checkpoints: Completions?
-    /// Ends what waits for room.
+    /// Makes the jobs that wait for disk space give up.
     private let isClosing = ClosingFlag()
 
     private struct Submission {
         var number: UInt64
         var tickets: [(group: GroupID, replica: ReplicaID, ticket: PersistTicket)]
         var creations: [() -> Void]
-        /// `LogAllowance.stagedBytes` with it.
+        /// The value of `LogAllowance.stagedBytes` after this submission.
         var end: Int
         var time: Instant
     }
 
-    /// Blocking, before the loop runs.
+    /// Creates the disk's threads. It blocks, so call it before the loop runs.
     init(
         index: Int, path: String, storage: DiskStorage, scrubBytesPerSecond: UInt64,
         grantBytesMax: Int, metrics: NodeMetrics
@@ -243,7 +243,7 @@ final class Disk {
         }
     }
 
-    /// Called at every tick.
+    /// Adjusts the pace of the engines' background writes. Call it at every tick.
     func paceWrites() {
         // A paced tree closes small memtables, which must not pile up.
         updatePaces()
@@ -266,8 +266,8 @@ final class Disk {
                 ? .now : lsm?.defersCompactions == true ? .eventually : .nothing)
     }
 
-    /// Has the B+ tree write what makes its reads slower, unless it was told to already. It closes its writes long
-    /// before the other engine has enough for a file.
+    /// Makes the B+ tree write its buffered changes once they slow its reads, unless that is under way. That happens long
+    /// before the LSM engine has enough for a file.
     func relieveTree() {
         let tree = engine(.btree)
         guard !isRelieving, tree.statistics.isCheckpointDue else { return }
@@ -336,7 +336,7 @@ final class Disk {
 
     // MARK: Space
 
-    /// The space of a deleted range is to be given back. `isAbandoned`: nothing is written there again.
+    /// Schedules the reclamation of a deleted range's space. `isAbandoned` means that nothing is written there again.
     func reclaim(_ range: KeyRange, of kind: EngineKind, isAbandoned: Bool = false) {
         guard failure == nil, let end = range.end else { return }
         reclaims.add(range, of: kind)
@@ -443,17 +443,17 @@ final class Disk {
 
     // MARK: Health
 
-    /// So little is left that leaders on other disks may add no records here either.
+    /// Whether so little space is left that even followers accept no new records.
     var isSpent: Bool { space.isSpent }
 
-    /// For good. Errors come by `report`.
+    /// Fails the disk permanently. Other code passes its errors to `report`, which decides whether they are fatal.
     func fail(_ error: DatabaseError) {
         guard failure == nil else { return }
         failure = error
         didFail(self)
     }
 
-    /// Sizes of file system, log and engines, for heartbeats.
+    /// Measures the sizes of the file system, the log and the engines, for heartbeats.
     func measure() {
         if let found = volume.space {
             size.totalBytes = min(found.totalBytes, DiskReport.bytesMax)
@@ -474,7 +474,7 @@ final class Disk {
         keepReserve()
     }
 
-    /// Gives the reserve up or makes it, off the loop, by a thread that never waits for room.
+    /// Creates or removes the reserve file, on a thread that never waits for disk space.
     private func keepReserve() {
         let (volume, total) = (volume, size.totalBytes)
         let unflushed = engineFigures.unflushedBytes
@@ -513,7 +513,7 @@ final class Disk {
     }
 }
 
-/// Seen by the threads of a disk.
+/// Tells the threads of a disk that it is closing.
 private final class ClosingFlag: Sendable {
     private let flag = Atomic<Bool>(false)
     var isSet: Bool { flag.load(ordering: .relaxed) }

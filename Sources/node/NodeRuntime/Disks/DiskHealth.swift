@@ -9,19 +9,19 @@ import ReplicatedLog
 import ShardCore
 
 extension Disk {
-    /// The one way from an error to its answer.
+    /// Handles any storage error of this disk, and fails the disk if the error is permanent.
     func report(_ error: DatabaseError) {
         if error.fault?.isPassing != true { fail(error) }
     }
 
-    /// As the controllers hear of it.
+    /// The disk's state, as it is reported to controllers.
     var state: DiskReport.State {
         if failure != nil { return .failed }
         if lackOfSpace != nil { return .full }
         return probes.isSlow ? .slow : .healthy
     }
 
-    /// Why tables that are restored wait here, or nil.
+    /// Why restores are paused on this disk, or nil if they are not.
     var lackOfSpareSpace: String? {
         guard size.freeBytes < DiskSpace.spare(of: size.totalBytes) else { return nil }
         return

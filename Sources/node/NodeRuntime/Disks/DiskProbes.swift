@@ -12,23 +12,22 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// Looks at one disk. Owned by the loop, which calls `measure` with every tick and never waits for the
-/// disk here: the log has a thread of its own and so have the reads.
+/// Measures the latency of one disk. The loop calls `measure` at every tick and never waits for the disk, because the log and
+/// the reads have their own threads.
 final class DiskProbes {
-    /// How often an idle disk is asked.
+    /// How often an idle disk is probed.
     static let interval = Nanoseconds.seconds(1)
     /// A disk that takes longer is slow. Twice a leader's longest lease: a sync on a healthy disk takes some
     /// 10 ms.
     static let slowBound = Nanoseconds.milliseconds(500)
-    /// A write of the log that is older makes this node hand its leaders over by itself: no
-    /// controller did.
+    /// If a log write takes longer, this node transfers its leaderships itself, since no controller has.
     static let handOverAfter = Nanoseconds.seconds(2)
-    /// And one older than this makes it give them up without a successor.
+    /// If a log write takes longer than this, the node's leaders step down without a successor.
     static let stepDownAfter = Nanoseconds.seconds(4)
-    /// Added to both while a controller acts. Only it can tell whether the other nodes are stalled too.
+    /// This is added to both limits while a controller is active, since only that can tell whether other nodes are stalled too.
     static let controllerGrace = Nanoseconds.seconds(8)
 
-    /// As of the last look.
+    /// The latency of the log, as of the last measurement.
     private(set) var logDelay = Nanoseconds.zero
     private(set) var engineDelay = Nanoseconds.zero
     /// What the log waits for, if that is not the disk.
@@ -45,9 +44,8 @@ final class DiskProbes {
 
     var isSlow: Bool { logDelay > Self.slowBound || engineDelay > Self.slowBound }
 
-    /// Measures, and asks again what was not asked for a while. `now` is of the clock that stands still while
-    /// the machine is suspended: that is no fault of the disk. `target` names what a read would read;
-    /// nil when there is nothing.
+    /// Updates the delays, and starts a probe if one is due. `now` must come from the clock that stops while the machine is
+    /// suspended. `target` returns what to read, or nil if there is nothing.
     func measure(
         _ log: any DiskLog, now: Instant,
         target: (_ turn: Int) throws(DatabaseError) -> (any EngineSnapshot, KeyRange)?
@@ -71,7 +69,7 @@ final class DiskProbes {
         }
     }
 
-    /// Has the thread do something short.
+    /// Runs a short job on the probe thread.
     func submit(_ job: @escaping @Sendable () -> Void) { worker.submit(job) }
 
     func close() { worker.finish() }

@@ -11,18 +11,18 @@ final class IORequest {
 
     fileprivate init(_ body: @escaping (IOGrant) -> Void) { self.body = body }
 
-    /// Neither granted nor cancelled.
+    /// Whether the request is neither granted nor cancelled.
     var isWaiting: Bool { body != nil }
 
     /// Releases the callback without calling it. Idempotent.
     func cancel() { body = nil }
 }
 
-/// Owned by the node's event loop. Requests of one class are granted in order of arrival.
+/// Grants a disk's background work according to its `IOBudget`, in order of arrival within each class. Owned by the event loop.
 final class DiskScheduler {
     private var budget: IOBudget
     private let grantBytesMax: Int
-    /// By `IOClass`.
+    /// The waiting requests, indexed by `IOClass`.
     private var queues = IOClass.allCases.map { _ in ArraySlice<IORequest>() }
     private let metrics: BackgroundIOMetrics.OfDisk
     private weak var loop: EventLoop?
@@ -31,7 +31,7 @@ final class DiskScheduler {
     /// When `dispatch` runs next.
     private var wakeAt = Instant.distantFuture
 
-    /// `scrubLimit`: `scrub.rate`, in bytes per second.
+    /// `scrubLimit` is the setting `scrub.rate`, in bytes per second.
     init(scrubLimit: UInt64, grantBytesMax: Int = .max, metrics: BackgroundIOMetrics.OfDisk) {
         self.grantBytesMax = grantBytesMax
         budget = IOBudget(scrubLimit: scrubLimit)
@@ -76,7 +76,7 @@ final class DiskScheduler {
         scheduleDispatch()
     }
 
-    /// For repairs and shard moves, since the start.
+    /// The bytes copied for repairs and shard moves since the process started.
     var copiedBytes: UInt64 {
         metrics.bytes[IOClass.repair.rawValue].value &+ metrics.bytes[IOClass.move.rawValue].value
     }
@@ -106,7 +106,7 @@ final class DiskScheduler {
         queues[kind.rawValue].isEmpty && budget.readyAt(kind) <= EventLoop.monotonicNow()
     }
 
-    /// Bytes per second; above zero.
+    /// The class's current rate in bytes per second, which is above zero.
     func rate(of kind: IOClass) -> UInt64 { budget.rate(of: kind) }
     var yieldsToClients: Bool { budget.yieldsToClients }
     func isThrottled(_ kind: IOClass) -> Bool { budget.isThrottled(kind) }
@@ -117,13 +117,12 @@ final class DiskScheduler {
 
     var disturbsClients: Bool { budget.disturbsClients }
 
-    /// `copy.rate`, in bytes per second.
+    /// Applies the setting `copy.rate`, in bytes per second.
     func setLimit(_ limit: UInt64) {
         budget.setLimit(limit)
         scheduleDispatch()
     }
 
-    /// Called every second.
     func observe(expiringWrites: SweepWork) { budget.observe(expiringWrites: expiringWrites) }
 
     /// Called every `LatencyWindow.slice`.

@@ -19,14 +19,14 @@ final class DiskScrub: ScrubRateLimiter {
         case stopped
         /// `inLog`: bytes of the log, not of an engine.
         case damaged(DatabaseError, inLog: Bool)
-        /// It cannot be told what is there.
+        /// The data could not be read, so it is unknown whether it is damaged.
         case unreadable(DatabaseError)
     }
 
     /// What the thread does at this moment.
     private enum Phase { case idle, resting, reading, checking }
 
-    /// From the thread to the scheduler.
+    /// What the scrub thread reports to the scheduler.
     private struct Usage: Sendable {
         var bytes: Int
         var wantsGrant: Bool
@@ -39,14 +39,14 @@ final class DiskScrub: ScrubRateLimiter {
         var totalBytes: UInt64 = 0
         /// Read by all checks since the start of the process.
         var allBytes: UInt64 = 0
-        /// Rises with every step.
+        /// A counter that rises with every step.
         var steps: UInt64 = 0
         /// The size of the last grant; 0 while the thread waits for the next.
         var grantedBytes = 0
         /// Read and not yet charged.
         var usedBytes = 0
         var usage: Mailbox<Usage>?
-        /// The loop wants it to end.
+        /// Whether the loop has cancelled the scrub.
         var isCancelled = false
         var isClosed = false
         var record: ScrubRecord
@@ -135,8 +135,8 @@ final class DiskScrub: ScrubRateLimiter {
     /// Bytes read since the start of the process.
     var allBytes: UInt64 { state.withLock { $0.allBytes } }
 
-    /// What rises while the thread computes; nil while it rests, waits for the disk or has nothing to
-    /// do: neither is a fault of the thread, and no restart makes a disk faster.
+    /// A counter that rises while the thread computes. It is nil while the thread rests or waits for the disk, which is no
+    /// reason for the watchdog to restart the node.
     var progress: UInt64? { state.withLock { $0.phase == .checking ? $0.steps : nil } }
 
     var status: ScrubStatus {
@@ -220,7 +220,7 @@ struct ScrubRecord: Hashable, Sendable {
     /// When a check last found everything whole; 0: never.
     var succeeded: UInt64
 
-    /// What checks are late by is counted from here.
+    /// The time from which the scrub period is counted.
     var since: UInt64 { max(opened, succeeded) }
 
     /// Whether so many seconds lie between the last success and `now`, whichever is the later one: the clock that

@@ -27,7 +27,7 @@ struct DiskStorage {
     var log: any DiskLog
     /// What the log held when it was opened.
     var recovered: [RecoveredGroup]
-    /// What the engines follow. Nil in a simulation, where no thread may sleep.
+    /// The pacers of the engines' writes; nil in a simulation, where no thread may sleep.
     var pacers: DiskPacers?
 
     /// Opens the files of one of the node's `diskCount` data directories; blocking.

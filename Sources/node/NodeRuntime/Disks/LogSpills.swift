@@ -11,7 +11,8 @@ import StorageAPI
 import SystemdSupport
 import Threads
 
-/// Owned by the event loop. The files are a cache: an error costs a snapshot, and never fails the disk.
+/// Keeps log entries in files for followers that lag. The files are a cache: an error costs a snapshot, and never fails the
+/// disk. Owned by the event loop.
 final class LogSpills {
     private typealias Owner = SpillFiles.Owner
 
@@ -91,7 +92,7 @@ final class LogSpills {
         }
     }
 
-    /// Steps the replica only in later turns.
+    /// Starts the file operations that the core has asked for. Their results reach the replica only in later turns.
     func perform(_ tasks: [SpillTask], of replica: GroupReplica) {
         let owner = Owner(group: replica.group, replica: replica.id)
         account(replica.core.retention.spilledBytes, to: owner)

@@ -1,6 +1,6 @@
 // Requests to delete unused log segments early, which the next checkpoint of all engines carries out.
 
-/// A checkpoint serves only the requests that were made before it began.
+/// Tracks requests to trim the log. A checkpoint serves only the requests that were made before it began.
 struct LogTrims {
     private struct Requests {
         var exist = false

@@ -34,7 +34,7 @@ struct ReclaimFile: Sendable {
         return loaded ?? Reclaims()
     }
 
-    /// Blocks for as long as the disk takes.
+    /// Writes the file. It blocks for as long as the disk takes.
     func save(_ work: Reclaims.Work) {
         guard !work.isEmpty else {
             unlink(path)

@@ -6,7 +6,7 @@ import NodeCore
 import ReplicatedLog
 import StorageAPI
 
-/// All calls block, and may be made on any thread.
+/// The file system of a data directory. All calls block, and may be made on any thread.
 protocol Volume: Sendable {
     /// Nil if the file system does not report it.
     var space: (totalBytes: UInt64, freeBytes: UInt64)? { get }
@@ -58,7 +58,7 @@ struct DirectoryVolume: Volume {
         unlink(dropReserve)
     }
 
-    /// Where the file system cannot reserve there is none.
+    /// Preallocates a reserve file. If the file system cannot do that, there is no reserve.
     private static func allocate(_ path: String, bytes: UInt64) {
         let file = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
         guard file >= 0 else { return }

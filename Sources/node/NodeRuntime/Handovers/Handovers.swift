@@ -127,7 +127,7 @@ final class Handovers {
         }
     }
 
-    /// Also for a snapshot that has passed the entry.
+    /// Ends the wait for a neighbour, also when a snapshot has passed the waiting entry.
     func stopWaiting() { (wait, sourceLogEnd, isStranded) = (nil, nil, false) }
 
     /// Returns nil if the command must wait.

@@ -143,7 +143,6 @@ extension StoreMap {
 }
 
 extension Slice {
-    /// The records within a part of `span`. Only a block that crosses one of its bounds is copied.
     fileprivate func blocks(in range: KeyRange) -> [RecordBlock] {
         // Every key within the span has the prefix.
         let keys = KeyRange(

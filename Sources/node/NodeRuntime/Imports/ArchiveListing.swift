@@ -6,8 +6,7 @@ import KVBase
 import ShardCore
 import Synchronization
 
-/// Looked at again once something is not as it says: objects come, and others take the place of old
-/// ones.
+/// Caches the listing of a backup's objects. It is listed again when it proves outdated, since objects are added and replaced.
 final class ArchiveListing: Sendable {
     private let archive: DataArchive
     private let coverage = Mutex<Coverage?>(nil)
@@ -58,7 +57,7 @@ final class ArchiveListing: Sendable {
         }
     }
 
-    /// The same of a quorum table, from `start` on. `range`: all of a virtual range.
+    /// Opens the copies of a quorum table's records from `start` on. `range` must be a whole virtual range.
     func openCopies(
         _ records: ArchivedRecords, _ range: KeyRange, from start: Bytes
     ) throws(DatabaseError) -> ArchivedShard.Records {
@@ -80,7 +79,7 @@ final class ArchiveListing: Sendable {
         }
     }
 
-    /// It may be large: on a thread that has the time.
+    /// Frees the listing. It may be large, so call this off the event loop.
     func forget() { coverage.withLock { $0 = nil } }
 
     private func load() throws(DatabaseError) -> Coverage {

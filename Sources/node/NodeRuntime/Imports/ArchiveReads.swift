@@ -10,7 +10,7 @@ import Threads
 
 /// The readers of the shards that are being restored by groups led here. Owned by the loop.
 final class ArchiveReads {
-    /// Each merges objects in memory.
+    /// The most readers at a time, since each merges objects in memory.
     private static let readersMax = 4
     /// A reader holds three chunks.
     private static let chunkBytesMax = 2 << 20
@@ -36,7 +36,7 @@ final class ArchiveReads {
         let thread: WorkerThread
         var work: Work?
         var isBusy = false
-        /// The pull that it is busy with.
+        /// The pull that the reader is serving.
         var task: TransferTask?
 
         init(_ thread: WorkerThread) { self.thread = thread }
@@ -226,7 +226,7 @@ final class ArchiveReads {
         }
     }
 
-    /// The loop has ended, and whatever waits for the backup was told to end.
+    /// Call after the loop has ended and the requests to the backups were aborted.
     func close() {
         sources.close()
         for reader in readers { reader.work?.source.giveUp() }

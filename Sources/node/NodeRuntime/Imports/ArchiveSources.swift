@@ -5,9 +5,9 @@ import EventLoop
 import KVBase
 import ShardCore
 
-/// Confined to the event loop thread.
+/// Tracks which backup each restored shard is read from. Confined to the event loop's thread.
 final class ArchiveSources {
-    /// Orders hold secrets, so they expire unless the controller repeats them.
+    /// The controller's orders hold secrets, so they expire unless it repeats them.
     private static let orderLifetime = Nanoseconds.seconds(60)
 
     private let context: NodeContext
@@ -97,7 +97,7 @@ final class ArchiveSources {
 }
 
 extension RestoreSource {
-    /// Without the credentials, which can change during a restore.
+    /// The source without its credentials, which can change during a restore.
     fileprivate var identity: RestoreSource {
         var source = self
         source.secrets.credentials = Credentials()

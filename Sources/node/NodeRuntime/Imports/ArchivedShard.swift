@@ -8,7 +8,7 @@ import StorageAPI
 import Synchronization
 import ValueCore
 
-/// Reads ahead of the leader that logs the records, by one chunk at least.
+/// Reads the records of one shard from a backup, at least one chunk ahead of the leader that logs them.
 final class ArchivedShard: Sendable {
     /// Gives the next records, about so many bytes of them; none at the end.
     typealias Records = (_ bytesMax: Int, _ emit: (ChangeList.Change) -> Void) throws(DatabaseError)
@@ -19,11 +19,11 @@ final class ArchivedShard: Sendable {
         Records
 
     struct Chunk: Sendable {
-        /// The cursor that it was asked for.
+        /// The cursor at which the chunk was requested.
         var from: Bytes = []
         var blocks: [RecordBlock] = []
         var summary = SliceSummary(end: .end)
-        /// As in `ShardRecords`.
+        /// The routed key below which the chunk has all records; nil for the end of the shard.
         var to: Bytes?
 
         var lastKey: Bytes { blocks.last?.lastKey ?? from }
@@ -42,7 +42,7 @@ final class ArchivedShard: Sendable {
     private struct State {
         var next: Records?
         var ahead: [Chunk] = []
-        /// Asked for again when it could not be logged.
+        /// The last chunk, which is requested again if it could not be logged.
         var last: Chunk?
     }
 
@@ -50,7 +50,7 @@ final class ArchivedShard: Sendable {
     /// The range is in user keys, which follow the routing prefix of the routed keys.
     private let keys: KeyRange
     private let prefix: Int
-    /// The values that a quorum table keeps of a key may be more than one can be.
+    /// False for a quorum table, whose values of one key may together exceed the size limit of a value.
     private let isRaftGroup: Bool
     /// Another cluster's claims in `_keys` hold its table IDs. Restored tables claim their names again.
     private let omitsClaims: Bool
@@ -74,7 +74,7 @@ final class ArchivedShard: Sendable {
         self.open = open
     }
 
-    /// What was read; once.
+    /// Removes and returns the result of the last read, if there is one.
     func take() -> Result<Chunk, DatabaseError>? {
         result.withLock { result in
             defer { result = nil }
@@ -87,7 +87,7 @@ final class ArchivedShard: Sendable {
 
     // MARK: On the reading thread
 
-    /// What the reader has in memory takes a while to be given back.
+    /// Frees the reader's memory, which can take a while.
     func close() { state.withLock { $0 = State() } }
 
     func read(from cursor: Bytes, bytesMax: Int) {
@@ -99,7 +99,7 @@ final class ArchivedShard: Sendable {
         result.withLock { $0 = outcome }
     }
 
-    /// What is asked for next is there then, as a rule. An error shows when it is.
+    /// Reads the chunk that will probably be requested next. An error is reported when that happens.
     func readAhead(bytesMax: Int) {
         state.withLock { state in try? fill(&state, bytesMax: bytesMax) }
     }
@@ -127,14 +127,14 @@ final class ArchivedShard: Sendable {
         }
     }
 
-    /// The cursor lies behind the last chunk, and not behind what comes next.
+    /// Whether `cursor` continues the last chunk, so that the open reader can be used.
     private func goesOn(from cursor: Bytes, _ last: Chunk?) -> Bool {
         guard let last, let to = last.to else { return false }
         return compareBytes(last.lastKey, cursor) < 0
             && compareBytes(cursor, to) <= 0
     }
 
-    /// Two chunks: where one ends is known by the next. After a failure everything is reopened.
+    /// Reads until two chunks are buffered, since the next chunk determines where one ends. A failure reopens everything.
     private func fill(_ state: inout State, bytesMax: Int) throws(DatabaseError) {
         do throws(DatabaseError) {
             while state.ahead.count < 2, let next = state.next {
@@ -151,7 +151,7 @@ final class ArchivedShard: Sendable {
         }
     }
 
-    /// The wanted ones of the next records; nil at the end.
+    /// Packs the next wanted records into a chunk; nil at the end.
     private func pack(_ next: @escaping Records, bytesMax: Int) throws(DatabaseError) -> Chunk? {
         var blocks: [RecordBlock] = []
         let writer = BlockWriter(bytesMax: .max) { blocks.append($0) }

@@ -4,7 +4,7 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// Found by key for each request, and by token for each answer, in constant time.
+/// The fetches in flight, found in constant time by key for each request, and by token for each response.
 struct PendingFetches {
     struct Fetch {
         var shard: ShardID
@@ -13,7 +13,7 @@ struct PendingFetches {
         var token: UInt64
         var asked: Instant
         var deadline: Instant
-        /// In order of arrival.
+        /// The waiting operations, in order of arrival.
         var operations: [(bytes: Bytes, waiter: Waiter)]
 
         var hasWrite: Bool {

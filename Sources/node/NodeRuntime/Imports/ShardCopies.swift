@@ -4,13 +4,13 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// What the leader of a group that takes shards over has asked for. Everything that must survive a
-/// leader is in the replicated state; this is lost with the leadership and started over.
+/// The requests of a leader that wait for the former owners of importing shards. They end with the leadership, since all
+/// durable progress is in the replicated state.
 struct ShardCopies {
     static let pageBytesMax: UInt32 = 256 << 10
     /// Silence after which the next replica of the former owner is asked.
     static let responseWait = Nanoseconds.milliseconds(500)
-    /// An operation that learns nothing of its key in this time is given back.
+    /// An operation whose record has not arrived in this time fails.
     static let operationWait = Nanoseconds.seconds(3)
     static let waitingOperationsMax = 10_000
     static let waitingPagesMax = 256
@@ -27,7 +27,7 @@ struct ShardCopies {
         var waiter: Waiter
         var deadline: Instant
         var parts: [Part]
-        /// Places in `parts`, by their tokens.
+        /// The indices in `parts` that still lack a response, by token.
         private(set) var unanswered: [UInt64: Int]
 
         init(_ operation: ClientOperation, _ waiter: Waiter, deadline: Instant, parts: [Part]) {
@@ -54,7 +54,8 @@ struct ShardCopies {
 
     var isIdle: Bool { pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
 
-    /// What was `asked` then got no answer. All questions to one replica count once, or the turn would come back to it.
+    /// Turns to the next replica, because a request sent at `asked` has failed. All failures of one replica count once, or the
+    /// turn would come back to it.
     mutating func passOverReplica(asked: Instant, now: Instant) {
         if asked >= turnBegan { (turn, turnBegan) = (turn + 1, now) }
     }

@@ -7,14 +7,14 @@ import ShardCore
 import StorageAPI
 import SystemdSupport
 
-/// One pull at a time. Owned by the loop.
+/// Pulls the slices of one importing shard, one at a time. Owned by the loop.
 final class ShardPuller {
-    /// Nil: no source has answered.
+    /// Receives the blocks, or nil if no source has responded.
     typealias Completion = (ShardBlocks?) -> Void
 
     private unowned let replica: any HostedReplica
     private let services: ImportServices
-    /// Its cursor is not kept up to date.
+    /// The shard as it was when the transfer began, so its cursor is outdated.
     private let owned: OwnedShard
     private(set) var sources = SliceSources()
     private var request: IORequest?
@@ -113,7 +113,7 @@ final class ShardPuller {
         }
     }
 
-    /// Pulls go on all the same: a source may return before the group is copied.
+    /// Records that no source has the slices. Pulls go on, since a source may return before the group is copied.
     private func giveUp(_ query: SliceQuery) {
         let fields = [
             LogField("shard", query.shard), LogField("group", replica.group),

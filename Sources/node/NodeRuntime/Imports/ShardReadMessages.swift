@@ -7,15 +7,15 @@ import ShardCore
 /// Asks a replica of the former owner for records. Any replica that has applied the fence may
 /// answer: nothing changes behind a fence.
 struct ShardReadRequest {
-    /// The former owner and the one that asks.
+    /// The former owner. `target` is the group that asks.
     var source: GroupID
     var target: GroupID
     var shard: ShardID
     /// The epoch of the shard in `target`.
     var epoch: Epoch
-    /// Drawn by the asker.
+    /// A random number that matches the response to this request.
     var token: UInt64
-    /// Routed keys; the shard's end where there is none.
+    /// The first routed key to read. A nil `to` is the end of the shard.
     var from: Bytes
     var to: Bytes?
     var bytesMax: UInt32
@@ -95,13 +95,13 @@ struct ShardRecords {
     var token: UInt64
     /// This replica cannot answer; another one may.
     var error: DatabaseError?
-    /// The records are all there are below this routed key; nil: below the end that was asked for.
+    /// The response has all records below this routed key; nil if it has all that were requested.
     var to: Bytes?
-    /// Over the records as the former owner's engine holds them.
+    /// The digest of the records as the former owner's engine holds them.
     var digest: UInt64
     /// How requests fare on the node that answers (`ForegroundLatency.strain`).
     var strain: UInt32 = 0
-    /// In order of key, tombstones included.
+    /// The records in key order, including tombstones.
     var records: [Record]
 
     func encode(into writer: inout ByteWriter) {
@@ -157,7 +157,7 @@ struct ShardRecords {
         digest = Self.digest(of: records)
     }
 
-    /// Over keys, sequencers, flags and values, in order.
+    /// Hashes the keys, sequencers, flags and values of the records, in order.
     static func digest(of records: [Record]) -> UInt64 {
         var digest = RecordDigest()
         for record in records {

@@ -9,7 +9,7 @@ import WireProtocol
 
 struct ShardRead {
     var request: ShardReadRequest
-    /// May be this node.
+    /// The node that gets the response, which may be this one.
     var requester: NodeID
     /// Whether the scan passes any number of deleted records. A node of the first release needs that, since it takes a
     /// response without records for the end of the shard.

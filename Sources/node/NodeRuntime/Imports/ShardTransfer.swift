@@ -7,7 +7,7 @@ import ShardCore
 import StorageAPI
 import SystemdSupport
 
-/// Owned by the replica's `ShardTransfers`.
+/// Carries out the actions of one shard's `ShardImport`. Owned by the replica's `ShardTransfers`.
 final class ShardTransfer {
     private static let pullRetry = Nanoseconds.milliseconds(100)
     private static let ingestRetry = Nanoseconds.seconds(1)
@@ -18,12 +18,12 @@ final class ShardTransfer {
     /// Called when a step has ended, so that the next `poll` need not wait for the timer.
     private let didAdvance: () -> Void
     private let puller: ShardPuller
-    /// Its cursor is not kept up to date.
+    /// The shard as it was when the transfer began, so its cursor is outdated.
     private let owned: OwnedShard
     private var ingestion: TransferTask?
     private var proposal: (index: LogIndex, summary: SliceSummary)?
     private var pulledBytes: UInt64 = 0
-    /// As of the last pull.
+    /// The number of imports on the disk, as of the last pull.
     private var importsOfDisk = 1
 
     private var context: NodeContext { services.context }

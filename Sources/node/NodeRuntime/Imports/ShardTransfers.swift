@@ -198,7 +198,7 @@ final class ShardTransfers: TransferEndpoint {
         }
     }
 
-    /// Creates it if need be. Nil unless records of the shard remain to be copied.
+    /// Returns the shard's transfer, creating it if necessary; nil unless records remain to be copied.
     private func transfer(_ shard: ShardID, _ epoch: Epoch) -> ShardTransfer? {
         guard replica.isRaftGroup, let owned = replica.store.state.shards.importing(shard, epoch),
             owned.cursor != .end

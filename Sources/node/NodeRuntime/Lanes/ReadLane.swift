@@ -12,7 +12,7 @@ import WireProtocol
 /// Answers the reads that `ReadAdmission` admits at once, and leaves everything else to the loop, in order: a lane refuses
 /// nothing, and changes nothing but itself and the frames that it is given.
 final class ReadLane {
-    /// Larger keys and records are the loop's, which knows when a connection has enough on its way.
+    /// Larger keys and records are left to the loop, which knows when a connection has too much unsent.
     static let recordBytesMax = 4 << 10
 
     struct Group {
@@ -21,7 +21,7 @@ final class ReadLane {
         var requests: RequestQueue
     }
 
-    /// What the loop has to take note of.
+    /// The counts of a round, which the loop adds to the node's figures.
     struct Outcome {
         var yield = LaneScheduler.Yield()
         /// How many were answered of each frame, by `Waiter.received`.
@@ -32,7 +32,7 @@ final class ReadLane {
 
     /// The reads and the CPU time of a sampled round.
     struct Timing {
-        /// Names the session.
+        /// A waiter that identifies the session to charge.
         let waiter: Waiter
         let scale: UInt64
         var batch = CostBatch()
@@ -42,7 +42,7 @@ final class ReadLane {
     /// The answers as a frame, which the loop takes away.
     @exclusivity(unchecked) var responses = ByteWriter()
 
-    /// The lane's own, with constants only: threads that count references to one object slow each other down.
+    /// A lane's private copy of a group's constants, because threads that retain one shared object slow each other down.
     private final class Source {
         let admission: ReadAdmission
         let store: StoreID
@@ -63,8 +63,8 @@ final class ReadLane {
     private let key = StorageKey(keyBytesMax: recordBytesMax)
     @exclusivity(unchecked) private var random = SeededRandom(seed: Host.randomSeed())
 
-    /// Takes the reads that it answers out of the first of `frames`. `clock`: as `ReadTime` wants it. `isPostponed`: an earlier
-    /// request for the key is not admitted yet. `replica`: asked once for a group.
+    /// Responds to the reads that it can in the first of `frames`, and removes them. `clock` is the wall clock for `ReadTime`.
+    /// `isPostponed` says whether an earlier request for a key waits. `replica` is called once per group.
     func response(
         _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
         unconfirmed: UnconfirmedResponses, timing: Timing? = nil,
@@ -111,7 +111,7 @@ final class ReadLane {
         return outcome
     }
 
-    /// What it throws, the loop will tell.
+    /// Responds to one read. If this throws, the read is left to the loop, which reports the error.
     private func respond(
         _ operation: ClientOperation, _ token: UInt32, from source: Source,
         _ unconfirmed: UnconfirmedResponses, _ timing: inout Timing?
@@ -155,7 +155,7 @@ final class ReadLane {
         return owned
     }
 
-    /// They are valid for one round, and readers must not outlast it.
+    /// The sources of one round, which their engine readers must not outlive.
     private struct Sources {
         let clock: UInt64
         private(set) var all = SortedRecords<GroupID, (group: GroupID, source: Source?)>()

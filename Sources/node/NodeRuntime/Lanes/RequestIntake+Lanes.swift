@@ -45,7 +45,7 @@ extension RequestIntake {
         return outcomes
     }
 
-    /// On any thread.
+    /// Runs one session's lane. Any thread may call this.
     private func runLane(of session: RouterSession, at now: Instant, clock: UInt64)
         -> ReadLane.Outcome
     {

@@ -14,7 +14,7 @@ final class ChunkedCopy {
         var cursor: Bytes
         var token: UInt64
         var asked: Instant
-        /// Logged: the cursor moves when it is applied.
+        /// Whether the chunk is logged. The cursor moves when it is applied.
         var isLogged = false
         var bytes: UInt64 = 0
         var records: UInt64 = 0

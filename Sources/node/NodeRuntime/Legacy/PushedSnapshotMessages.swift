@@ -22,14 +22,14 @@ struct SnapshotPiece {
     var isLast = false
     /// The encoded `GroupState`: in the first piece, and in the last one of a snapshot that has advanced.
     var state: Bytes = []
-    /// With whole values.
+    /// The keys of records, with their whole stored values.
     var records: [(key: Bytes, value: Bytes)] = []
 
     // Only in a snapshot that has advanced.
-    /// Deleted before `records` are written.
+    /// The ranges to delete before `records` are written.
     var cleared: [Range] = []
     var deleted: [Bytes] = []
-    /// Parts of those of `StoreContents`.
+    /// A part of the store's `StoreContents.garbage`.
     var garbage: [Range] = []
     var sweeps: [Range] = []
 
@@ -47,7 +47,7 @@ struct SnapshotChunk {
     var from: ReplicaID
     var to: ReplicaID
     var term: Term
-    /// Drawn by the sender per snapshot.
+    /// A random id of the snapshot, chosen by the sender.
     var snapshot: UInt64
     var sequence: UInt32
     /// The applied position and the sequencer floor of the view that the piece was read from.

@@ -37,7 +37,7 @@ final class PushedSnapshots {
         senders[target].map { UInt64($0.progressBytes) }
     }
 
-    /// The replica has ended.
+    /// Cancels all snapshots, because the replica has stopped.
     func end() {
         cancelSenders()
         incoming = nil
@@ -114,7 +114,7 @@ final class PushedSnapshots {
         }
     }
 
-    /// Called every tick: goes on as soon as an engine that was held up can.
+    /// Continues writing a received snapshot once the engine is no longer stalled. Call it at every tick.
     func resume() {
         guard let receiver = incoming, receiver.hasWaiting, !replica.store.engine.isHeldUp,
             replica.disk.lackOfSpace == nil

@@ -16,12 +16,11 @@ import StorageAPI
 /// and tombstones that mean nothing.
 final class SnapshotReader {
     struct Bounds {
-        /// Changes are sent whenever more than this was logged, and it advances from the first time on.
+        /// Once more than this was logged, changes are sent and the snapshot starts to advance.
         var loggedBytesMax = 16 << 20
-        /// Or once so much is scanned: a view holds the space of all that any group on the disk
-        /// rewrites.
+        /// It also advances after scanning this much, because a view retains the space of everything that the disk rewrites.
         var scannedBytesMax = 256 << 20
-        /// It settles early when notes of changes take more memory.
+        /// The snapshot settles early when its changed keys use more memory than this.
         var notedBytesMax = 64 << 20
     }
 
@@ -30,7 +29,7 @@ final class SnapshotReader {
     /// The storage keys of all its records.
     private let records: KeyRange
     private var view: any EngineSnapshot
-    /// As the view has them.
+    /// The store's contents as of the current view.
     private(set) var contents: StoreContents
     private var hasBegun = false
     private var mayAdvance = false
@@ -72,7 +71,7 @@ final class SnapshotReader {
 
     // MARK: Advancing
 
-    /// Whether the receiver knows snapshots that advance.
+    /// Records whether the receiver supports snapshots that advance.
     func learn(mayAdvance: Bool) {
         self.mayAdvance = mayAdvance
         if !mayAdvance { settle() }
@@ -80,7 +79,7 @@ final class SnapshotReader {
 
     func didLog(bytes: Int) { budget.didLog(bytes: bytes) }
 
-    /// The engine has taken a batch of the store.
+    /// Records the changes of a batch that the store has committed.
     func record(_ changes: EngineChanges) {
         // The format version has risen. Ingested records are in no batch, so the present view is the last.
         guard changes.ingested.isEmpty else { return settle() }
@@ -179,7 +178,7 @@ final class SnapshotReader {
         return writer.take()
     }
 
-    /// Those of this store, until `bytes` is `bytesMax`.
+    /// Removes ranges of this store from `ranges`, until `bytes` reaches `bytesMax`.
     private func take(
         from ranges: inout [KeyRange], _ bytes: inout Int, _ bytesMax: Int
     ) -> [SnapshotPiece.Range] {
@@ -283,6 +282,6 @@ extension Collection<UInt8> {
 }
 
 extension KeyRange {
-    /// What it counts for among bytes: an engine takes far longer for a range than for a record.
+    /// The range's cost in bytes. An engine takes far longer to delete a range than to write a record.
     fileprivate var weight: Int { start.count + (end?.count ?? 0) + 256 }
 }

@@ -20,7 +20,7 @@ final class SnapshotReceiver {
     /// The contents of the store that is being filled.
     private(set) var contents: StoreContents
     private(set) var isWhole = false
-    /// Everything came; the engine is being made durable and nothing may be applied.
+    /// Whether all chunks have arrived and the engine is being made durable, during which nothing may be applied.
     var isInstalling = false
     /// Chunks from `next` on that the engine could not take yet.
     private var waiting: [SnapshotChunk] = []
@@ -33,7 +33,7 @@ final class SnapshotReceiver {
     }
 
     var store: StoreID { contents.id }
-    /// The last chunk may bring a later one.
+    /// The snapshot's log position. The last chunk may bring a later one.
     var position: LogPosition { contents.state.applied }
 
     var hasWaiting: Bool { !waiting.isEmpty }

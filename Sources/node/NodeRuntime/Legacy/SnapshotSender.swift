@@ -18,7 +18,7 @@ final class SnapshotSender {
     static let window = 4
     static let silenceMax = Nanoseconds.seconds(20)
     static let repeatAfter = Nanoseconds.seconds(1)
-    /// For reading one chunk.
+    /// The time limit for reading one chunk.
     private static let readingMax = Nanoseconds(TurnShares.engineShare.count / UInt64(window))
 
     let snapshot: UInt64
@@ -37,7 +37,7 @@ final class SnapshotSender {
     private var lastHeard: Instant
     private var timer: LoopTimer?
     private var request: IORequest?
-    /// The strain of the follower's node, as it said last.
+    /// The strain that the follower's node reported last.
     private var strainThere: UInt32 = 0
     private(set) var sentBytes = 0
 

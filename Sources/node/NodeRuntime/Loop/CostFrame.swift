@@ -4,7 +4,8 @@ import KVBase
 import NodeCore
 import WireProtocol
 
-/// The time of a batch is known only at its end, and inserting a frame then would copy the responses.
+/// Space for a cost report that is reserved before a batch's responses. The batch's time is known only at its end, and
+/// inserting a frame then would copy the responses.
 struct CostFrame {
     private static let entryBytes = 8
     private static let placeholder = Bytes(

@@ -28,7 +28,7 @@ final class InboundConnection: RPCConnectionDelegate {
 
     private let handlers: Handlers
     private var session: RouterSession?
-    /// These two come from the peer's hello, which is too large to be copied for each frame.
+    /// The peer's role and node, cached because its hello is too large to be copied for each frame.
     private var role: Hello.Role?
     private var sender = NodeID.none
 

@@ -22,9 +22,9 @@ final class PeerLink {
     private var output = ByteWriter()
     private var frameStart = -1
     private(set) var isQueued = false
-    /// The highest that both sides know.
+    /// The highest format version that both sides support.
     private var formatVersion = FormatVersion.first
-    /// The last thing that was seen of the peer is a connection refused or broken.
+    /// Whether the last attempt to connect was refused, or the connection broke.
     fileprivate(set) var isLost = false
     /// Messages that were dropped: no connection, or too much unsent.
     fileprivate(set) var sendFailures: UInt64 = 0
@@ -128,10 +128,10 @@ final class PeerLinks {
     @exclusivity(unchecked) private var links = SortedRecords<NodeID, PeerLink>()
     private let transport: RPCTransport
     private let hello: (_ expects: NodeID) -> Hello
-    /// A connection broke or could not be made.
+    /// Called when a connection breaks or cannot be made.
     var didLose: (NodeID, DatabaseError?) -> Void = { _, _ in }
     var didOpen: (NodeID) -> Void = { _ in }
-    /// A ping was answered.
+    /// Called when a ping gets its response.
     var didMeasure: (RoundTrip) -> Void = { _ in }
 
     init(transport: RPCTransport, hello: @escaping (_ expects: NodeID) -> Hello) {
@@ -169,12 +169,12 @@ final class PeerLinks {
         isOpen(node) ? links[node]?.address : nil
     }
 
-    /// For frames that can wait, and must not crowd out replication.
+    /// Whether the link has capacity for frames that can wait, which must not crowd out replication.
     func hasSpace(to node: NodeID) -> Bool {
         (links[node]?.unsentBytes ?? 0) < PeerLink.backlogBytesMax / 4
     }
 
-    /// Every other node, in order.
+    /// The status of the link to every other node, in order of their ids.
     var statuses: [NodeStatus.PeerStatus] {
         links.elements.map {
             NodeStatus.PeerStatus(
@@ -207,7 +207,7 @@ final class PeerLinks {
         links[node]?.append(kind, body)
     }
 
-    /// Asks every peer that there is a connection to.
+    /// Pings every connected peer.
     func ping() {
         for link in links.elements { link.client?.connection?.ping() }
     }

@@ -5,8 +5,8 @@ import Metrics
 import NodeCore
 import ShardCore
 
-/// A request pays for its share of a frame, its share of a log entry, and its own evaluation if that is timed.
-/// Each charge must precede the response, after which the router reuses the token.
+/// Charges CPU time to requests: each pays its share of a frame and of a log entry, and its own evaluation if that is timed. A
+/// charge must precede the response, after which the router reuses the token.
 final class RequestCosts {
     /// The load of the groups and shards that are led here.
     @exclusivity(unchecked) var load: LoadMeter
@@ -23,7 +23,7 @@ final class RequestCosts {
     @exclusivity(unchecked) private var replication = ReplicationCost()
     private var untimed = UntimedWork()
     private var random: SeededRandom
-    /// False in a simulation.
+    /// Whether CPU clocks are available. They are not in a simulation.
     private let hasClock: Bool
     /// Whether frames and log entries are charged. Otherwise plain reads and writes are only counted.
     @exclusivity(unchecked) private(set) var isMeasuring = false

@@ -6,7 +6,7 @@ import ShardCore
 
 /// Counts the requests that a replica admits, and attributes them to their group, shard and table.
 final class RequestCounter {
-    /// These two are cumulative.
+    /// The cumulative number of admitted reads.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
     /// The requests that pay for this turn's log entries.

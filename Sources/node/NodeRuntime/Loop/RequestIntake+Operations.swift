@@ -16,7 +16,7 @@ extension RequestIntake {
         resumeSoon()
     }
 
-    /// The same for one of a controller, or that waited here; nothing when its router is gone.
+    /// Retries an operation that has waited, or runs one of a controller. It does nothing if the router is gone.
     func carryOut(_ operation: Bytes, _ waiter: Waiter) {
         let waiter = responder.unconfirmed.withdraw(waiter)
         let session = sessions[waiter]
@@ -35,8 +35,8 @@ extension RequestIntake {
         }
     }
 
-    /// For operations on one key that have waited for a former owner: what is postponed for that key came after them.
-    /// `take` says of the one at a place whether it is dealt with; if not it is postponed, with its router's later ones.
+    /// Runs operations on one key that waited for a former owner, ahead of the postponed ones for that key. If `admit` returns
+    /// false for an index, that operation and its router's later ones are postponed.
     func carryOutFirst(_ operations: [(Bytes, Waiter)], by admit: (Int) -> Bool) {
         var busy: Set<Int32> = []
         var left: [(Bytes, Waiter)] = []
@@ -81,7 +81,7 @@ extension RequestIntake {
         }
     }
 
-    /// For an operation that has waited, and has nothing to wait behind.
+    /// Admits an operation that has waited and is now first in line. Returns false if it must wait again.
     func admit(_ operation: Bytes, _ waiter: Waiter) -> Bool {
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)

@@ -9,7 +9,7 @@ import ShardCore
 import StorageAPI
 
 extension RequestIntake {
-    /// Keys in one round at least: a few for each thread, so that they end at about the same time.
+    /// The least number of keys in a round: a few for each thread, so that all finish at about the same time.
     var readAheadMin: Int { max(64, 4 * context.settings.readThreads) }
 
     func readAheadCount(of engine: any StorageEngine) -> Int {
@@ -25,7 +25,7 @@ extension RequestIntake {
         context.metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
     }
 
-    /// For the first unread requests of the sessions, in equal parts. Returns for how many of each.
+    /// Reads ahead for the first unread requests of the sessions, in equal parts. Returns the number of requests of each.
     func readAhead(for sessions: [RouterSession]) -> [Int] {
         var rounds = disks.flatMap(\.allEngines).filter(\.wantsReadAhead).map {
             Round(engine: $0)
@@ -54,7 +54,7 @@ extension RequestIntake {
         var wanted = WantedKeys()
     }
 
-    /// By the next request. Returns the place of its round; nil when it has none, or no replica would take it.
+    /// Adds the keys that the next request reads. Returns the index of its round, or nil if it has none or would be refused.
     private func addKeysRead(
         _ reader: inout ByteReader, isRaftGroup: Bool, to rounds: inout [Round]
     ) throws(DatabaseError) -> Int? {
@@ -79,8 +79,7 @@ extension RequestIntake {
         return index
     }
 
-    /// For the backlog of `replica` from the entry at `index` on, and then for those that apply after it in this turn:
-    /// with many groups each has only a write or two.
+    /// Reads ahead for the backlog of `replica` from `index` on, and for `others`, since with many groups each has few writes.
     func readAhead(from index: Int, of replica: GroupReplica, then others: ArraySlice<GroupReplica>)
     {
         let engine = replica.store.engine

@@ -159,7 +159,7 @@ final class RequestIntake {
         }
     }
 
-    /// Reads frames that wait. Has a share of its own: else other work of each turn could use it up before.
+    /// Reads the frames that wait. It has its own time share, which other work of the turn cannot use up.
     private func readOn() {
         let end = now + TurnShares.engineShare
         repeat { readRound(until: end) } while !unreadSessions.isEmpty && now <= end

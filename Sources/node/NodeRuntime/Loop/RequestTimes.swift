@@ -12,42 +12,42 @@ struct AnsweredRequest {
     var waiter: Waiter
     var result: RequestResult
 
-    /// To metrics, as most of one frame are.
+    /// Whether metrics count both requests alike, as they do most requests of one frame.
     func isLike(_ other: AnsweredRequest) -> Bool {
         waiter.received == other.waiter.received && waiter.kind == other.waiter.kind
             && result == other.result
     }
 }
 
-/// When a write passed the stages of its way.
+/// The times at which a write passed each stage, for the log of slow requests.
 struct WriteStages {
     var group: GroupID
-    /// Its entry was given to the replication core, and came back committed.
+    /// When the write's entry was given to the Raft core.
     var proposed: Instant
     var committed: Instant
-    /// The batch with it went into the engine from here to there.
+    /// When applying the write's batch began.
     var applying: Instant
     var applied: Instant
 }
 
-/// What takes longer is slow.
+/// The duration above which a request counts as slow.
 struct SlowBound {
-    /// Zero when nothing is.
+    /// The bound, or zero if no request counts as slow.
     var duration: Nanoseconds
 
     func isPassed(by took: Nanoseconds) -> Bool { duration > .zero && took > duration }
 }
 
 struct RequestTimes {
-    /// Most writes of one turn whose stages are told; the others are told without.
+    /// The most slow writes per turn whose stages are logged. The others are logged without stages.
     private static let stagesMax = 64
 
     var slowBound: SlowBound
     private var latency = ForegroundLatency()
     private(set) var answered: [AnsweredRequest] = []
-    /// Places in `answered` of requests that are alike, all in order.
+    /// The runs of consecutive entries of `answered` that metrics count alike.
     private(set) var runs: [Range<Int>] = []
-    /// When requests to replicas without a leader came that were answered in this turn: `Waiter.received`.
+    /// The arrival times (`Waiter.received`) of the quorum requests that got their response in this turn.
     private var rangesAnswered: [UInt32] = []
     /// The stages of slow writes, from applying to the end of the turn.
     private var stages: [(waiter: Waiter, stages: WriteStages)] = []
@@ -71,8 +71,8 @@ struct RequestTimes {
 
     // MARK: The turn
 
-    /// When what is read now can have come at the earliest, for `Waiter.received`. What came while the loop was busy with its last
-    /// turn has waited since, and the copy of a shard may be what kept it busy.
+    /// The earliest time at which a request that is read now can have arrived. It may have waited while the loop was busy with
+    /// its last turn, perhaps with the copy of a shard.
     func arrival(at now: Instant, busyNanoseconds: UInt64) -> UInt32 {
         let busy = Nanoseconds(busyNanoseconds) - Nanoseconds(busyBefore)
         let waited = now - turnEnd <= busy ? busy : .zero
@@ -89,7 +89,7 @@ struct RequestTimes {
 
     mutating func recordRange(cameAt received: UInt32) { rangesAnswered.append(received) }
 
-    /// The turn's answers are about to leave.
+    /// Records the end of a turn, just before its responses are sent.
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
         turnEnd = now
         busyBefore = busyNanoseconds
@@ -129,7 +129,7 @@ struct RequestTimes {
 }
 
 extension Instant {
-    /// Cut to 32 bits, as `Waiter.received` is.
+    /// The time in microseconds, truncated to 32 bits like `Waiter.received`.
     var microseconds: UInt32 { UInt32(truncatingIfNeeded: nanoseconds / 1_000) }
 }
 

@@ -89,7 +89,7 @@ final class Responder {
         }
     }
 
-    /// A majority has confirmed a read: it ends with its answer, if that is there, or else as soon as it is.
+    /// Sends the held response of a read that a majority has confirmed, or lets it pass as soon as it is ready.
     func majorityConfirmed(_ number: UInt32) {
         guard let (waiter, response) = unconfirmed.confirm(number) else { return }
         respond(waiter, .ok) { $0.writeRaw(response) }

@@ -8,13 +8,13 @@ import WireProtocol
 /// Collects the responses of one turn in frames of a few megabytes.
 final class RouterSession {
     static let frameBytes = 4 << 20
-    /// An answer of more bytes than `largeResponseBytes` waits while so many are on their way.
+    /// A response above `largeResponseBytes` is postponed while this many bytes are unsent.
     static let unsentBytesMax = 2 << 20
     static let largeResponseBytes = 16 << 10
     /// No further request is executed while the unsent responses exceed this size.
     private static let backlogBytesMax = 16 << 20
-    /// The same for postponed requests. As much as a router leaves unanswered, so that one busy key does not hold up
-    /// its other clients.
+    /// No further request is executed while the postponed ones exceed this size. It is as much as a router leaves unanswered,
+    /// so that one busy key does not hold up its other clients.
     private static let postponedBytesMax = 64 << 20
 
     /// The work that was done for requests before their execution, and that the next batch pays for.
@@ -29,9 +29,9 @@ final class RouterSession {
     @exclusivity(unchecked) var postponed = PostponedRequests()
     var unread = UnreadFrames()
     let lane = ReadLane()
-    /// So many of the first unread requests were passed over by the lane; nil for none.
+    /// How many of the first unread requests the lane has left to the loop; nil for none.
     private(set) var leftByLane: Int?
-    /// Noted for the flush at the end of the turn.
+    /// Whether the session is queued for the flush at the end of the turn.
     @exclusivity(unchecked) var isDirty = false
     private var output = ByteWriter()
     private var frameStart = -1
@@ -53,7 +53,7 @@ final class RouterSession {
             && output.count + connection.pendingBytes >= Self.unsentBytesMax
     }
 
-    /// The peer does not read its answers.
+    /// Whether the peer has left too many responses unread.
     var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
 
     /// New requests stay in `unread`, which closes the connection when it is full.
@@ -112,7 +112,7 @@ final class RouterSession {
 
     func didRead(_ count: Int) { leftByLane = leftByLane.flatMap { $0 > count ? $0 - count : nil } }
 
-    /// Its responses go behind the answers that were given before.
+    /// Appends the lane's responses to those that were collected before.
     func didRunLane(leaving left: Int) {
         leftByLane = left > 0 ? left : nil
         guard lane.responses.count > 0 else { return }

@@ -3,7 +3,7 @@
 import NodeCore
 import RPC
 
-/// A slot is used again once its connection is closed; its generation tells the uses apart.
+/// The open router sessions, by slot. A slot is reused once its connection is closed, and its generation tells the uses apart.
 final class RouterSessions {
     private var slots: [RouterSession?] = []
     private var nextGeneration: UInt32 = 1

@@ -11,7 +11,7 @@ struct TurnShares {
     struct Share {
         private var end: Instant?
 
-        /// It begins when it is first asked for.
+        /// When the share is used up. It starts with the first call in a turn.
         mutating func end(from now: Instant) -> Instant {
             let end = end ?? now + TurnShares.engineShare
             self.end = end
@@ -20,9 +20,9 @@ struct TurnShares {
     }
 
     var requests = Share()
-    /// For large transactions, of all groups together.
+    /// The share for looking up the records of large transactions, of all groups together.
     var fetching = Share()
-    /// For transactions on shards that are being copied here.
+    /// The share for transactions on shards that are being copied here.
     var importing = Share()
     var shardReads = Share()
     var programs = Share()

@@ -15,7 +15,7 @@ final class ExpirySweep {
     private struct Cursor {
         var group: GroupID
         var shard: ShardID
-        /// A routed key.
+        /// The routed key at which the sweep continues.
         var from: Bytes = []
     }
 
@@ -23,7 +23,7 @@ final class ExpirySweep {
     private let replicas: any ReplicaLookup
     /// By `Disk.index`. The first of each has a step that waits for the scheduler or is under way.
     private var queues: [Int: ArraySlice<Cursor>] = [:]
-    /// Those in `queues`.
+    /// The shards that are in `queues`.
     private var shards: Set<ShardID> = []
 
     init(_ context: NodeContext, replicas: any ReplicaLookup) {

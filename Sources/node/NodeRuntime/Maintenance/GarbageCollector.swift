@@ -11,7 +11,7 @@ final class GarbageCollector {
 
     var isEmpty: Bool { replicas.isEmpty && removed.isEmpty }
 
-    /// Its store has garbage.
+    /// Queues a replica whose store has garbage.
     func add(_ replica: any HostedReplica) {
         if !replicas.contains(where: { $0 === replica }) { replicas.append(replica) }
     }

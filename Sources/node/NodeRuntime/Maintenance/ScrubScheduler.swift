@@ -13,10 +13,10 @@ import WireProtocol
 
 /// Starts the scrubs of disks, when they are due or on request, and acts on their results.
 final class ScrubScheduler {
-    /// A disk that was never checked is, within this time after the start; not at once, and not all
-    /// nodes at once.
+    /// A disk that was never scrubbed gets its first scrub within this many seconds of the start, so that nodes do not all
+    /// scrub at once.
     private static let firstWithin: UInt64 = 3_600
-    /// After a check that could not read.
+    /// The delay before a scrub that could not read is repeated.
     private static let retryAfter = Nanoseconds.seconds(3_600)
 
     private let context: NodeContext
@@ -28,7 +28,7 @@ final class ScrubScheduler {
         (self.context, self.disks) = (context, disks)
     }
 
-    /// Called every second.
+    /// Starts the scrubs that are due. Call it every second.
     func tick() {
         for disk in disks {
             guard disk.failure == nil, !context.isStopping else {
@@ -88,7 +88,7 @@ final class ScrubScheduler {
         }
     }
 
-    /// The answer to an operators' tool.
+    /// Handles an operator's scrub request, and returns the status of the disks.
     func status(for request: ScrubRequest) -> [ScrubStatus] {
         if request.starts {
             for disk in disks where disk.failure == nil && !context.isStopping {

@@ -21,15 +21,15 @@ final class ShardDigestScan: Sendable {
         var failure: DatabaseError?
         /// Nil unless the collections are checked.
         var collections: CollectionReport?
-        /// The next slice continues these, and only then the digest.
+        /// Whether collection checks are pending. The next slice continues those before the digest.
         var hasPendingChecks = false
 
         var isComplete: Bool { next == nil && !hasPendingChecks }
     }
 
-    /// Each reads one shard at a time, so that a slow verification does not delay the end of a move.
+    /// A queue of digests that reads one shard at a time. There are several, so that a slow verification does not delay a move.
     struct Lane: Hashable {
-        /// `Disk.index`.
+        /// The disk's `Disk.index`.
         var disk: Int
         var ioClass: IOClass
     }
@@ -39,7 +39,7 @@ final class ShardDigestScan: Sendable {
     let lane: Lane
     let owned: OwnedShard
     let index: LogIndex
-    /// `ShardDigest.floor`.
+    /// The value for `ShardDigest.floor`.
     let floor: Sequencer
     private let view: any EngineSnapshot
     /// `StoreSizes.version` at the time of the view.
@@ -70,7 +70,7 @@ final class ShardDigestScan: Sendable {
 
     var current: Progress { progress.withLock { $0 } }
 
-    /// For the next slice; nil unless the sizes lack its records.
+    /// The size scan to feed with the next slice; nil unless its records are still uncounted.
     func nextScan(for sizes: StoreSizes) -> SegmentScan? {
         let progress = current
         guard let start = progress.next, !progress.hasPendingChecks else { return nil }
@@ -138,7 +138,7 @@ final class ShardDigestScan: Sendable {
 
 /// Computes the digests that the log asks for, one shard at a time in each lane, and keeps them for heartbeats.
 final class ShardDigests {
-    /// Each holds a view of an engine.
+    /// The most digests at a time, since each holds a view of an engine.
     private static let jobsMax = 16
     /// A verification inspects every shard, and heartbeats must not carry all of them for good.
     private static let inspectionLifetime = Nanoseconds.seconds(30)
@@ -146,7 +146,7 @@ final class ShardDigests {
     private let context: NodeContext
     private let replicas: any ReplicaLookup
     private var jobs: [ShardDigestScan] = []
-    /// Those with a slice that waits for the scheduler or is being digested.
+    /// The lanes with a slice that waits for the scheduler or is being digested.
     private var busyLanes: Set<ShardDigestScan.Lane> = []
     private var made: [(digest: ShardDigest, until: Instant)] = []
 
@@ -217,7 +217,7 @@ final class ShardDigests {
         }
     }
 
-    /// The oldest one that is still wanted.
+    /// The oldest digest in the lane that is still wanted.
     private func nextJob(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
         while let job = jobs.first(where: { $0.lane == lane }) {
             if replica(for: job) != nil { return job }

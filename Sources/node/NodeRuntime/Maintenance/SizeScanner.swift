@@ -15,7 +15,7 @@ final class SizeScanner {
     private let replicas: any ReplicaLookup
     private let expiries: ExpirySweep
     private(set) var reports = SortedRecords<ShardID, ShardReport>()
-    /// Whose reports are newer than the last heartbeats.
+    /// The shards whose reports have changed since the last heartbeats.
     private(set) var changed: [ShardID] = []
     /// Groups with a step that waits for the disk's scheduler or is under way.
     private var busy: Set<GroupID> = []
@@ -35,10 +35,10 @@ final class SizeScanner {
         if let known = reports[shard], known.epoch <= epoch { reports.remove(shard) }
     }
 
-    /// The controllers were told.
+    /// Call after heartbeats have carried the changed reports.
     func forgetChanges() { changed.removeAll(keepingCapacity: true) }
 
-    /// Called every second.
+    /// Starts the scans that are due. Call it every second.
     func tick(disks: [Disk]) {
         let time = Timestamp(milliseconds: context.versionTime / 1_000_000)
         var expiring: [Int: SweepWork] = [:]

@@ -12,7 +12,7 @@ import StorageAPI
 final class TombstoneSweep {
     private let replicas: any ReplicaLookup
     private let jobs: Completions
-    /// By `Disk.index`.
+    /// The indexes of the disks that have a step under way.
     private var busyDisks: Set<Int> = []
 
     init(replicas: any ReplicaLookup, jobs: Completions) {

@@ -47,7 +47,7 @@ struct AddressBook {
 final class PendingAddressBook: Sendable {
     private let newest = Mutex<AddressBook?>(nil)
 
-    /// False when an older one waits to be written already: this one has taken its place.
+    /// Stores the book. Returns false if it replaces one that is still waiting, whose write is already scheduled.
     func put(_ book: AddressBook) -> Bool {
         newest.withLock { waiting in
             defer { waiting = book }

@@ -9,7 +9,7 @@ struct ClusterView {
     private(set) var identity: NodeIdentity
     var formatVersions: NodeFormatUpgrade
     private(set) var map = ClusterMap(.withoutShards)
-    /// What the newest map of an earlier run said; counts until there is one.
+    /// The address book that an earlier process saved, which is used until a cluster map arrives.
     private var keptBook = AddressBook()
 
     init(_ known: NodeIdentity.Found?, diskCount: Int) {
@@ -24,12 +24,12 @@ struct ClusterView {
     /// Where the nodes are, and what the tables are called.
     var book: AddressBook { map.revision == .none ? keptBook : AddressBook(map) }
 
-    /// Those of the book.
+    /// The nodes of the address book.
     var nodes: [Node] { map.revision == .none ? keptBook.nodes : Array(map.nodes.elements) }
 
     mutating func take(_ book: AddressBook) { keptBook = book }
 
-    /// Whether a node may be the one of this id, by what is known of both.
+    /// Whether the id and the name may belong to the same node, going by the known nodes.
     func isNode(_ id: NodeID, named name: String) -> Bool {
         // A new one may be known to others first.
         nodes.first { $0.id == id || $0.name == name }.map { $0.id == id && $0.name == name }
@@ -54,7 +54,8 @@ struct ClusterView {
 
     mutating func written(_ identity: NodeIdentity) { self.identity = identity }
 
-    /// Takes over a step of the cluster map. Nil when it does not fit, else whether the book is a new one.
+    /// Applies an update of the cluster map. Returns nil if it does not follow the current map, or else whether the book
+    /// changed.
     mutating func follow(_ update: MapUpdate) -> Bool? {
         guard map.apply(update) else { return nil }
         // When a full map comes in pieces, the list of nodes is complete only with the last.

@@ -6,12 +6,12 @@ import LSMEngine
 
 struct NodeEnvironment {
     var processors: Int
-    /// That the process may use.
+    /// The memory that the process may use.
     var memoryBytes: UInt64
     var vitals: any VitalsSource
     var limits = NodeLimits()
     var observer: (any NodeObserver)?
-    /// Blocking.
+    /// Opens the storage of one data directory. It blocks.
     var openDisk: (DiskStorage.Request, DiskStorage.Progress) throws(DatabaseError) -> DiskStorage
 
     static func system(_ settings: NodeSettings) -> NodeEnvironment {

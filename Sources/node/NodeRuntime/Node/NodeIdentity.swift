@@ -70,7 +70,7 @@ struct NodeIdentity: Hashable {
         return (identity, formatVersions)
     }
 
-    /// Into data directories of the node, by their places. Durable when it returns.
+    /// Writes the identity durably to the given data directories.
     func write(
         to directories: [(disk: Int, path: String)], _ formatVersions: DiskFormatVersions
     ) throws(DatabaseError) {
@@ -81,7 +81,8 @@ struct NodeIdentity: Hashable {
         }
     }
 
-    /// Format 1 without a mark. Programs that know no other refuse format 2 before they open anything else.
+    /// Writes the file in format 1 if the versions are the initial ones. Releases that know only that format refuse format 2
+    /// before they open anything else.
     private func write(directory: String, _ formatVersions: DiskFormatVersions)
         throws(DatabaseError)
     {

@@ -3,7 +3,7 @@
 import NodeCore
 import ReplicationCore
 
-/// Called on the event loop. An observer must not change the node. A daemon has none.
+/// Lets the simulator check invariants. It is called on the event loop and must not change the node. A daemon has none.
 protocol NodeObserver: AnyObject {
     /// The replica's core has handled an event. Its `effects` have not been performed yet.
     func didStep(_ replica: GroupReplica)

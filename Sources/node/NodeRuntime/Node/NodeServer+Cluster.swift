@@ -27,7 +27,7 @@ extension NodeServer: ControllerLinkDelegate {
         diskSupervisor.applyCopyLimit()
     }
 
-    /// Takes over the identity that a controller gave; durable before it is used.
+    /// Adopts the identity that a controller has assigned, after making it durable.
     private func admitted(_ admission: NodeAdmission) throws(DatabaseError) {
         guard let identity = try context.cluster.identity(after: admission) else { return }
         let formatVersions = context.cluster.formatVersions.wanted
@@ -41,8 +41,7 @@ extension NodeServer: ControllerLinkDelegate {
             "admitted to the cluster", [LogField("node", admission.node)], event: .nodeAdmitted)
     }
 
-    /// What others are told of this node. `host`: where they reach this machine, to stand in place of "every
-    /// interface"; nil where the recipient knows better.
+    /// The node's registration. `host` replaces a wildcard listen address, and is nil if the recipient knows the host better.
     func registration(reachedAt host: String?) -> NodeRegistration {
         func told(_ address: String) -> String {
             host.map { SocketAddress.text(address, reachedAt: $0) } ?? address
@@ -56,7 +55,7 @@ extension NodeServer: ControllerLinkDelegate {
             isSpare: context.settings.isSpare, diskPaths: context.settings.dataDirectories)
     }
 
-    /// Takes over a step of the cluster map; false when it does not fit.
+    /// Applies an update of the cluster map. Returns false if it does not follow the current map.
     func follow(_ update: MapUpdate) -> Bool {
         guard let isNewBook = context.cluster.follow(update) else { return false }
         updatePeers(Array(context.cluster.map.nodes.elements))

@@ -9,8 +9,8 @@ import Threads
 import WireProtocol
 
 extension NodeServer {
-    /// Writes to every disk that has not failed what was heard, for it counts from then on. What fails is
-    /// tried again a second later.
+    /// Writes the announced format versions to every working disk, since they count only from then on. A failure is retried a
+    /// second later.
     func markDisks() {
         let healthy = disks.filter { $0.failure == nil }
         guard let marks, context.cluster.node != .none, let first = healthy.first,

@@ -12,11 +12,11 @@ import Trust
 import WireProtocol
 
 extension NodeServer {
-    /// Leaderships are handed over for so long before their requests are refused.
+    /// How long a stopping node tries to transfer its leaderships before it refuses requests.
     private static let handOverTime = Nanoseconds.seconds(2)
-    /// What is logged is waited for until then: longer than routers wait for an answer is of no use.
+    /// How long a stopping node waits for logged requests to complete. Routers do not wait longer than this.
     private static let responseTime = Nanoseconds.seconds(6)
-    /// In which routers read what was said last.
+    /// How long routers get to read the last frames.
     private static let farewellTime = Nanoseconds.milliseconds(500)
 
     /// Hands leaderships over, answers what is logged, says goodbye, and ends the loop.

@@ -50,7 +50,7 @@ final class NodeServer: LoopService {
     private(set) lazy var commands = CommandRunner(services, lifecycle: lifecycle, quorum: quorum)
     private let services: ReplicaServices
     let diskSupervisor: DiskSupervisor
-    /// It is lent to the store of one replica at a time.
+    /// The batch buffer, which is lent to the store of one replica at a time.
     private let changes = EngineChanges()
 
     private(set) var server: RPCServer?
@@ -190,7 +190,6 @@ final class NodeServer: LoopService {
         readAddressBook()
     }
 
-    /// Starts to serve.
     func start() throws(DatabaseError) {
         LSMReadCounts.countOnThisThread()
         try vitals.start()

@@ -26,7 +26,7 @@ extension ByteWriter {
         }
     }
 
-    /// `result`: an encoded `ProgramResult`.
+    /// Writes the operation that carries a program's result, which is an encoded `ProgramResult`.
     mutating func writeResult(
         _ result: Bytes, group: GroupID, _ shard: ShardID, _ epoch: Epoch,
         number: RequestNumber? = nil

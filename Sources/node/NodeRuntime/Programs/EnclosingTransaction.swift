@@ -6,8 +6,8 @@ import NodeCore
 import ShardCore
 import ValueCore
 
-/// Its operations can still abort it when it is applied, so later programs cannot build on the program's effects. It is
-/// therefore logged like any transaction, as an ordinary write to each key that the program has used.
+/// A transaction on tables that contains a program. Its operations can still abort it when it is applied, so later programs
+/// cannot build on the program's effects. It is logged as an ordinary write to each key that the program has used.
 struct EnclosingTransaction {
     private static let tooLarge = DatabaseError(
         .tooLarge,

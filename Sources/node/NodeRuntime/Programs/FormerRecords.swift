@@ -4,8 +4,8 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// The former owner is frozen, so its responses hold for the whole import. Programs overwrite whole records, so these
-/// need not be logged. Forgetting is always safe.
+/// Caches the records that programs read from a shard's former owner. That is frozen, so its responses hold for the whole
+/// import. Programs overwrite whole records, so these need not be logged. Forgetting is always safe.
 struct FormerRecords {
     private struct Key: Hashable {
         let shard: ShardID

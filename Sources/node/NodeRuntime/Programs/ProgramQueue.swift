@@ -25,7 +25,7 @@ final class ProgramQueue {
         let seed: UInt64
         let deadline: Instant
         var reservation = KeyReservations.Request()
-        /// What the last attempt ran into.
+        /// The hashes of the keys with pending writes that blocked the last attempt.
         var keyHashes: [UInt64] = []
         var misses: [Bytes] = []
         var readAhead = PageReadAheadBudget()

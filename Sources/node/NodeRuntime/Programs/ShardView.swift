@@ -33,7 +33,7 @@ final class ShardView: ProgramHost {
     private let owned: OwnedShard
     private let basis: Basis
     private let began: Instant
-    /// That of the proposal which follows the evaluation, in nanoseconds since 1970.
+    /// The wall clock of the proposal that follows the evaluation, in nanoseconds since 1970.
     private let wallClock: UInt64
     private var generator: SeededRandom
     private var diskWait = Nanoseconds.zero

@@ -11,9 +11,9 @@ import ReplicationCore
 import ShardCore
 import ValueCore
 
-/// Owned by the loop, one per replica.
+/// Searches a shard for pages of collections before it is split. Each replica has one, owned by the loop.
 final class SplitCheck {
-    /// For one attempt. Deleted pages can take longer to pass, so the next attempt continues.
+    /// The time limit of one attempt. Passing deleted pages can take longer, so the next attempt continues.
     private static let timeMax = Nanoseconds.milliseconds(10)
 
     private var search = PageSearch()

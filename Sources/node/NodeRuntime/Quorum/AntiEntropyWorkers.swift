@@ -9,7 +9,7 @@ import ReplicationCore
 import ShardCore
 import WireProtocol
 
-/// One worker per shard. It is safe for two nodes to run one for the same shard.
+/// Runs the anti-entropy workers of quorum shards, one per shard. It is safe for two nodes to run one for the same shard.
 final class AntiEntropyWorkers {
     private struct Assignment {
         var replica: ReplicaID
@@ -21,13 +21,13 @@ final class AntiEntropyWorkers {
         var hasGrant = false
         /// The replacement of an owner is paused. The worker has no other job meanwhile.
         var isPaused = false
-        /// Where the newest delete is looked up, which not every tick does.
+        /// The sequencer of the shard's newest delete, cached because not every tick looks it up.
         var newestDelete = Sequencer.zero
     }
 
     private struct Sent {
         var shard: ShardID
-        /// The worker's.
+        /// The request's number within its worker.
         var number: UInt64
         var at: Instant
     }
@@ -43,18 +43,18 @@ final class AntiEntropyWorkers {
     private let replicas: GroupReplicas
     private let sizes: SizeScanner
     private var kept = SortedRecords<ShardID, Assignment>()
-    /// By the number that a request had on its way, which no other ever has. For look-up only.
+    /// The requests in flight, by their unique number on the wire.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber: UInt64 = 0
     /// The reports of all shards that this node has a replica of, as the controllers hear of them.
     private var reports = SortedRecords<ShardID, (replica: ReplicaID, report: RangeReport)>()
-    /// Whose reports are newer than the last heartbeats.
+    /// The shards whose reports have changed since the last heartbeats.
     private var changed: [ShardID] = []
     /// The bytes of the hints that are kept for other replicas, as counted last.
     private(set) var hintBytes: UInt64 = 0
-    /// When another node's worker asked for a shard last, or this node was first there. For look-up only.
+    /// When another node's worker last asked for each shard, or when this node first held it.
     private var heardAt: [ShardID: Instant] = [:]
-    /// Connections that broke since the last look: a node may be back by now. For look-up only.
+    /// The nodes whose connections broke since the last tick. They may be back by now.
     private var lost: Set<NodeID> = []
     private var tickAt = Instant.origin
     private var reviewAt = Instant.origin
@@ -94,7 +94,7 @@ final class AntiEntropyWorkers {
 
     func isAssigned(_ shard: ShardID) -> Bool { kept[shard] != nil }
 
-    /// Another node looks after the shard.
+    /// Records that another node's worker is serving the shard.
     func didHear(of held: HeldRange, from peer: NodeID) {
         if isAssigned(held.shard.id),
             let rival = held.placement.owners.first(where: { node(of: $0, held) == peer }),
@@ -107,7 +107,7 @@ final class AntiEntropyWorkers {
 
     func didLose(_ peer: NodeID) { lost.insert(peer) }
 
-    /// Workers must know that it was away before it answers them again.
+    /// Records a new connection. Workers must learn that the peer was away before it responds to them again.
     func didReach(_ peer: NodeID) {
         if lost.contains(peer) { review() }
     }
@@ -253,7 +253,7 @@ final class AntiEntropyWorkers {
         changed.append(shard)
     }
 
-    /// `all`: of a controller that has heard nothing yet.
+    /// The changed reports of a replica's shards, or `all` of them for a controller that has none yet.
     func reports(of replica: ReplicaID, all: Bool) -> [RangeReport] {
         guard all else {
             return changed.compactMap { reports[$0] }.filter { $0.replica == replica }
@@ -262,10 +262,10 @@ final class AntiEntropyWorkers {
         return reports.elements.filter { $0.replica == replica }.map(\.report)
     }
 
-    /// The controllers were told.
+    /// Call after heartbeats have carried the changed reports.
     func forgetChanges() { changed.removeAll(keepingCapacity: true) }
 
-    /// No owner that stands before this node's is up, as far as it knows.
+    /// Whether no owner that precedes this node's is up, as far as this node knows.
     private func isFirst(_ held: HeldRange) -> Bool {
         held.placement.runsAntiEntropy(held.core.id, at: context.formatVersion) {
             node(of: $0, held).map(context.peers.isOpen) ?? false
@@ -285,7 +285,8 @@ final class AntiEntropyWorkers {
 }
 
 extension QuorumRequest.Content {
-    /// What it counts for in the pace of copies; nil: nothing. Many small ones cost more than their bytes.
+    /// The bytes that the request counts for against the copy rate, or nil for none. Many small ones cost more than their
+    /// bytes.
     fileprivate var copiedBytes: Int? {
         switch self {
         case .key(_, .store(let record, _)):

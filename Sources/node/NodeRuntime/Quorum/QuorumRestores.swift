@@ -6,7 +6,7 @@ import NodeCore
 import QuorumCore
 import ShardCore
 
-/// Works on a shard for as long as the controller says so again and again. Owned by the loop.
+/// Restores quorum shards from a backup, each for as long as the controller repeats its command. Owned by the loop.
 final class QuorumRestores {
     private struct Work {
         var refill: QuorumRestore
@@ -31,11 +31,11 @@ final class QuorumRestores {
 
     /// Request numbers start here. Those of anti-entropy stay below it.
     private static let firstNumber: UInt64 = 1 << 63
-    /// With this a page has no more records than one that a new owner gets.
+    /// With this limit, a page has no more records than one that anti-entropy sends to a new owner.
     private static let pageBytesMax: UInt32 = 96 << 10
     /// A request is forgotten after this long without a response.
     private static let responseTime = Nanoseconds.seconds(60)
-    /// Owners are named that keep a shard waiting for so long.
+    /// An owner that keeps a shard waiting for this long is named in the report.
     private static let silenceMax = Nanoseconds.seconds(5)
 
     /// Delivers a request to a replica on this node or on the given one.
@@ -44,7 +44,7 @@ final class QuorumRestores {
     private let replicas: GroupReplicas
     private let archiveReads: ArchiveReads
     private var works = SortedRecords<ShardID, Work>()
-    /// By number. For look-up only.
+    /// The requests in flight, by number.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber = QuorumRestores.firstNumber
 
@@ -52,7 +52,7 @@ final class QuorumRestores {
         (self.context, self.replicas, self.archiveReads) = (context, replicas, archiveReads)
     }
 
-    /// `NodeCommand.Action.refill`.
+    /// Carries out `NodeCommand.Action.refill`.
     func advance(
         with shard: ShardID, _ replica: ReplicaID, from records: ArchivedRecords,
         awaited: [ReplicaID]
@@ -71,7 +71,7 @@ final class QuorumRestores {
         return nil
     }
 
-    /// Called every second.
+    /// Continues the restores. Call it every second.
     func tick() {
         let now = context.now
         sent = sent.filter { now - $0.value.at < Self.responseTime }
@@ -107,7 +107,7 @@ final class QuorumRestores {
         stepAll()
     }
 
-    /// False: it is for a worker.
+    /// Handles a response, or returns false if it belongs to an anti-entropy worker.
     func receive(_ response: QuorumReply) -> Bool {
         guard response.number > Self.firstNumber else { return false }
         guard let asked = sent.removeValue(forKey: response.number) else { return true }

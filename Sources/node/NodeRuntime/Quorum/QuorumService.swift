@@ -13,7 +13,7 @@ import WireProtocol
 
 /// The origin of a request.
 enum RangeRequester {
-    /// By the connection that it came in.
+    /// A router, identified by the connection of the request.
     case router(Waiter)
     case node(NodeID)
     /// This node's own (`AntiEntropyWorkers`).
@@ -100,7 +100,8 @@ final class QuorumService {
         }
     }
 
-    /// What another owner has already may take more of a disk than a new write, as followers do: else it could not be read.
+    /// The reply if the disk lacks space for a request. A record that another owner already has may use more of the disk than a
+    /// new write, or it could not be read.
     private func lackOfSpace(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
         guard request.content.needsSpace else { return nil }
         if replica.store.ranges?[request.shard]?.isHintReplica == true {
@@ -115,8 +116,8 @@ final class QuorumService {
         return replica.disk.lackOfSpace.map { .refused($0) }
     }
 
-    /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
-    /// all of them get, where the shard is looked after. A page of a list counts at each owner that reads it.
+    /// Counts a request so that the sums over all owners match what clients asked for: a read where its value is requested, a
+    /// write at the owner that runs anti-entropy, and a list page at each owner that reads it.
     private func countLoad(_ request: QuorumRequest, in replica: GroupReplica) {
         guard let owned = replica.store.state.shards[request.shard] else { return }
         func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
@@ -151,13 +152,13 @@ final class QuorumService {
         }
     }
 
-    /// A router that does not take its answers gets no more.
+    /// Whether the requester is a router that has too many unsent responses.
     private func isBusy(_ requester: RangeRequester) -> Bool {
         guard case .router(let waiter) = requester else { return false }
         return sessions[waiter]?.isBusy(for: .max) ?? true
     }
 
-    /// Sums that are finer than those that are kept.
+    /// Responds to a comparison that needs finer sums than the stored ones.
     private func count(
         _ request: QuorumRequest, in replica: GroupReplica, for requester: RangeRequester
     ) {
@@ -217,7 +218,7 @@ final class QuorumService {
         return isWhole ? parts.parts : nil
     }
 
-    /// `NodeCommand.Action.hold`.
+    /// Carries out `NodeCommand.Action.hold`.
     func hold(
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
         _ policy: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
@@ -252,7 +253,7 @@ final class QuorumService {
         respond(requester, number, made.epoch, made.content)
     }
 
-    /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
+    /// Fails a request. If it may have been logged, no response is sent, and its sender counts it as lost.
     func respondToRangeRequest(_ waiter: Waiter, error: DatabaseError) {
         guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
@@ -292,7 +293,7 @@ final class QuorumService {
         for response in responses { receive(response) }
     }
 
-    /// To what this node has asked.
+    /// Handles the response to a request of this node.
     func receive(_ response: QuorumReply) {
         if !restores.receive(response) { antiEntropy.receive(response) }
     }
@@ -310,7 +311,6 @@ final class QuorumService {
 
     // MARK: Maintenance
 
-    /// Called every tick.
     func tick(_ rollbackGuard: RollbackGuard) {
         for replica in replicas.owners where !replica.isFailed {
             if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
@@ -351,7 +351,7 @@ extension QuorumRequest.Content {
         }
     }
 
-    /// Deletes are always taken.
+    /// Whether the request needs disk space. Deletes are always accepted.
     fileprivate var needsSpace: Bool {
         switch self {
         case .key(_, .store(let record, _)): !record.values.isEmpty

@@ -7,8 +7,8 @@ import QuorumCore
 import ShardCore
 import StorageAPI
 
-/// Part of a `ReplicaStore`. In memory as the batch under construction leaves it, and written with
-/// that batch: what is not written is read again.
+/// The shard metadata of a quorum replica's store. In memory it reflects the open batch, and it is written with that batch. If
+/// the write fails, it is read again.
 final class RangeStore {
     /// A part of a shard's sums.
     private struct PartID: Hashable {
@@ -22,7 +22,6 @@ final class RangeStore {
     private let store: StoreID
     private let engine: any StorageEngine
     private(set) var ranges = SortedRecords<ShardID, HeldRange>()
-    /// For look-up only.
     private var sums: [ShardID: KeySums] = [:]
     /// The shards with deletes that can be purged, as far as is known.
     private(set) var clearable: [ShardID] = []
@@ -31,14 +30,14 @@ final class RangeStore {
     private var newestDeletes: [ShardID: Sequencer] = [:]
     /// Below these the list of deletes is empty: what was taken off it is slow to pass.
     private var listStarts: [ShardID: Sequencer] = [:]
-    /// Their new parts are being counted.
+    /// The shards whose new parts are being counted.
     private var counting: [ShardID] = []
 
     // These describe the batch under construction.
     private var changedRanges: Set<ShardID> = []
     private var changedParts: Set<PartID> = []
     private var isChanged = false
-    /// The batch before was not written: what is here is more than the engine has.
+    /// Whether the previous batch failed, so that the state in memory is ahead of the engine.
     private var isAhead = false
 
     init(_ store: StoreID, in engine: any StorageEngine) {
@@ -46,7 +45,7 @@ final class RangeStore {
         self.engine = engine
     }
 
-    /// Nil: the store is one of a replica that follows a leader.
+    /// Reads the metadata of a store, or returns nil if the store belongs to a Raft group.
     static func recover(
         _ store: StoreID, in engine: any StorageEngine
     ) throws(DatabaseError) -> RangeStore? {
@@ -112,13 +111,12 @@ final class RangeStore {
 
     // MARK: Changes
 
-    /// A batch begins.
     func beginBatch() {
         isAhead = isAhead || isChanged
         isChanged = false
     }
 
-    /// Before each change.
+    /// Call before each change to the metadata.
     func beginChange() throws(DatabaseError) {
         if isAhead { try load() }
         isChanged = true
@@ -134,7 +132,7 @@ final class RangeStore {
         changedRanges.insert(id)
     }
 
-    /// Its records go. `isKept`: the placement that says so stays.
+    /// Clears a shard's metadata, because its records are deleted. If `isKept`, the placement that says so stays.
     func clear(_ shard: ShardID, isKept: Bool, in batch: inout EngineBatch) {
         let key = StorageLayout.rangeKey(store, shard)
         batch.delete(KeyRange(start: key + [1], end: key + [3]))
@@ -194,22 +192,21 @@ final class RangeStore {
         changedParts.removeAll(keepingCapacity: true)
     }
 
-    /// It was written.
     func didCommit() { isChanged = false }
 
     // MARK: Deletes
 
-    /// All owners were proven alike up to a higher floor.
+    /// Records that all owners of the shard were proven equal up to a higher floor.
     func didAgree(_ shard: ShardID) {
         if !clearable.contains(shard) { clearable.append(shard) }
     }
 
     func didClear(_ shard: ShardID) { clearable.removeAll { $0 == shard } }
 
-    /// `.zero` for none.
+    /// The sequencer of the shard's newest delete, or `.zero` if it has none.
     func newestDelete(in shard: ShardID) -> Sequencer { newestDeletes[shard] ?? .zero }
 
-    /// Between two batches.
+    /// The sequencer of the shard's oldest retained delete. Call it only between two batches.
     func oldestDelete(in shard: ShardID) -> Sequencer? {
         guard newestDeletes[shard] != nil else { return nil }
         if let known = oldestDeletes[shard] { return known }

@@ -141,7 +141,7 @@ extension ReplicaStore {
         return reply
     }
 
-    /// As the batch leaves it so far.
+    /// The key's record, including the changes of the open batch.
     private func record(
         _ key: Bytes, _ conflicts: Conflicts
     ) throws(DatabaseError) -> QuorumRecord? {
@@ -198,8 +198,7 @@ extension ReplicaStore {
 
     // MARK: Answers that change nothing
 
-    /// Nil: its sums are to be counted from the records (`KeyParts`). All that is applied is in the log's files: so is what
-    /// an answer shows.
+    /// Responds to a read from the applied state, which is durable. Returns nil if its sums must be counted from the records.
     func response(_ request: QuorumRequest) throws(DatabaseError) -> QuorumReply.Content? {
         guard let held = ranges?[request.shard], held.isMember, held.core.epoch == request.epoch
         else { return .key(.notTaken) }

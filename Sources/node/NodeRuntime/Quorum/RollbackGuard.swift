@@ -8,8 +8,8 @@ import ReplicatedLog
 import ReplicationCore
 import SystemdSupport
 
-/// No leader resends what such an owner has lost, and it may hold records whose tombstones are purged elsewhere. So it
-/// stops, and repair replaces it. A marker file keeps it stopped across restarts.
+/// Detects a quorum replica whose disk was rolled back. No leader resends what it has lost, and it may hold records whose
+/// tombstones are purged elsewhere, so it stops and repair replaces it. A marker file keeps it stopped across restarts.
 struct RollbackGuard {
     private var check = RollbackCheck()
 
@@ -29,7 +29,7 @@ struct RollbackGuard {
         Self.writeMarker(replica)
     }
 
-    /// On the loop: the controller forgets with the next heartbeat.
+    /// Writes the marker on the loop, because the controller forgets the evidence with the next heartbeat.
     private static func writeMarker(_ replica: GroupReplica) {
         do throws(DatabaseError) {
             try DurableFile.replace(markerPath(replica), with: [])

@@ -5,23 +5,23 @@ import NodeCore
 import ReplicationCore
 
 struct Backlog {
-    /// What the log held when the replica was opened, where that is more than fits in a turn.
+    /// The progress of replaying the log after a start, if that takes more than one turn.
     private enum Replay { case toCome, underWay, done }
 
     private(set) var entries: [LogEntry] = []
-    /// The bytes of their payloads.
+    /// The total size of the payloads of `entries`.
     private(set) var byteCount = 0
-    /// The bytes of the payloads of all entries before them.
+    /// The total size of the payloads of all entries that were applied.
     private(set) var appliedBytes = 0
     /// When the first and the last of `entries` came.
     private(set) var firstCame = Instant.origin
     private(set) var lastCame = Instant.origin
-    /// The rest waits for another turn.
+    /// Whether the remaining entries wait for another turn.
     private(set) var isPostponed = false
     private var replay = Replay.toCome
-    /// The last entry whose keys the engine was told.
+    /// The last entry whose keys were passed to the engine's read-ahead.
     var readAheadThrough = LogIndex(0)
-    /// For the first of `entries`.
+    /// The records that were looked up in advance for the first of `entries`.
     var fetched: FetchedRecords?
 
     /// There is something to apply in this turn.
@@ -57,10 +57,10 @@ struct Backlog {
 
     // MARK: Turns
 
-    /// By then the engine has read ahead for others.
+    /// Defers the entries to a later turn. Read-ahead starts over, since the engine will have read for others by then.
     mutating func postpone() { (isPostponed, readAheadThrough) = (true, LogIndex(0)) }
 
-    /// As much is applied as one turn may take.
+    /// Defers the entries, because as much was applied as one turn allows.
     mutating func endTurn() {
         postpone()
         if replay == .toCome { replay = .underWay }
@@ -68,7 +68,7 @@ struct Backlog {
 
     mutating func resume() { isPostponed = false }
 
-    /// True once: when all is applied that a start had to replay.
+    /// Returns true once, when a replay of several turns is complete.
     mutating func endReplay() -> Bool {
         guard entries.isEmpty, replay == .underWay else { return false }
         replay = .done

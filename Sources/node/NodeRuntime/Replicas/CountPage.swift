@@ -17,7 +17,7 @@ struct CountPage: Sendable {
     private struct Step: Sendable {
         var owned: OwnedShard
         var scan: SegmentScan
-        /// Records of the unchanged segments in front of it.
+        /// The number of records in the unchanged segments that precede this scan.
         var knownBefore: UInt64
     }
 

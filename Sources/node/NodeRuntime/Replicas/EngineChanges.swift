@@ -29,13 +29,13 @@ final class EngineChanges {
     struct Applied {
         var command: LogCommand
         var effect: CommandEffect
-        /// Shards came, went, were cut or joined.
+        /// Whether shards were added, removed, split or merged.
         var changedCount: Bool
     }
 
     /// A record that was written or deleted for a client.
     struct RecordedChange {
-        /// In `batch`.
+        /// The record's position in `batch`.
         var index: Int
         var sequencer: Sequencer
     }
@@ -52,11 +52,11 @@ final class EngineChanges {
     var changedSweeps = false
     /// Storage ranges whose records were ingested outside any batch, and which a cursor has now passed.
     var ingested: [KeyRange] = []
-    /// The catalog is to name the store.
+    /// Whether the batch adds the store to the engine's catalog.
     var entersCatalog = false
     /// The disk's format version lets fences mark their shards for a handover.
     var allowsHandovers = false
-    /// Those marks, which are no records of tables and so stay out of the change journal. Nil deletes one.
+    /// The handover marks to write, which stay out of the change journal. A nil value deletes one.
     var marks: [(key: Bytes, value: Bytes?)] = []
     /// Takes effect after the batch, which must therefore end here.
     @exclusivity(unchecked) var exchange: RemappedEngine.Exchange?
@@ -72,16 +72,16 @@ final class EngineChanges {
     /// A command wants a shard digested as the batch leaves it.
     @exclusivity(unchecked) var asksForDigest = false
 
-    /// There is a backup of the data: it gets to know what changes.
+    /// Whether changes are recorded, for the data backup or an observer.
     @exclusivity(unchecked) var recordsChanges = false
-    /// In order. What is copied here from elsewhere is none.
+    /// The recorded changes, in order. Records that are copied from another group do not count.
     private(set) var noted: [RecordedChange] = []
-    /// The floors of quorum shards, in order, where changes are noted.
+    /// The changed floors of quorum shards, in order, if `recordsChanges`.
     var recordedFloors: [RecordChange] = []
-    /// What changes are noted with where records have other sequencers than the log: without a
-    /// leader, and when an inline hash is converted.
+    /// The sequencer to record changes with when records have their own: in a quorum replica, and when an inline hash is
+    /// converted.
     var stepSequencer: Sequencer?
-    /// What happened to ranges, where changes are noted.
+    /// What happened to key ranges, if `recordsChanges`.
     var events: [RangeEvent] = []
     /// Some command, even a refused one, has `LogCommand.endsSpan`.
     var endsSpan = false
@@ -118,8 +118,7 @@ final class EngineChanges {
         readBytes = 0
     }
 
-    /// What the batch went through so far. Alike on every replica between two places of the log, if all look at the
-    /// same records there.
+    /// The bytes that the batch has read and written. All replicas count the same for an entry if they read the same records.
     var workBytes: Int { readBytes + batch.byteCount }
 
     /// Does all that `body` does to records, or nothing when it returns an error.
@@ -139,7 +138,7 @@ final class EngineChanges {
         return error
     }
 
-    /// Does what `body` does to records that are copied here: they are changes where they were written.
+    /// Runs `body` without recording its changes, since copied records were backed up where they were written.
     func importing(_ body: () -> Void) {
         let notesBefore = recordsChanges
         recordsChanges = false
@@ -173,7 +172,7 @@ final class EngineChanges {
         recordChange(sequencer, at: index)
     }
 
-    /// The same for a value that may have a deadline.
+    /// Adds a record whose value may have a deadline.
     func put(
         _ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer, _ value: StoredValue
     ) {
@@ -250,7 +249,7 @@ extension EngineBatch {
 
     mutating func delete(_ key: Bytes) { key.withUnsafeBytes { delete(key: $0) } }
 
-    /// Ranges of a store have an end.
+    /// Deletes a range of a store, which must have an end.
     mutating func delete(_ range: KeyRange) {
         range.start.withUnsafeBytes { from in
             (range.end ?? []).withUnsafeBytes { to in deleteRange(from: from, to: to) }

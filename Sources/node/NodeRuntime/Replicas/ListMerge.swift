@@ -11,12 +11,12 @@ struct ListMerge: Sendable {
     /// About how many deleted records a page passes over before it ends, be it empty: a few milliseconds. One
     /// that is over counts as deleted.
     static let deletedMax = 2_000
-    /// Bytes of records after which a page ends that answers less than that.
+    /// A page ends after reading this many bytes of records, even if it returns fewer.
     private static let readBytesMax = 8 << 20
 
     enum Outcome: Sendable {
         case page(ListPage)
-        /// A record is over by the leader's clock alone.
+        /// A record has expired by the leader's clock alone, so its expiry must be logged first.
         case ending(OwnedShard, routedKey: Bytes)
         case damaged
     }
@@ -31,8 +31,8 @@ struct ListMerge: Sendable {
         /// What a former owner holds of the range, for a shard that is being copied: at each key
         /// the higher sequencer counts, a tombstone's too.
         var overlay: ArraySlice<ShardRecords.Record> = []
-        /// The last key for which all is known: behind it lies what the former owner did not tell yet, or
-        /// what this page did not come to for deleted records. Nil: all of them.
+        /// The last key up to which the range is fully known, or nil for all. Beyond it the former owner has not responded, or
+        /// deleted records stopped the scan.
         var barrier: Bytes?
 
         /// The key that comes next; nil at the end.
@@ -45,10 +45,10 @@ struct ListMerge: Sendable {
     private let request: ListRequest
     private let withoutValue: Bool
     private let time: ReadTime
-    /// Why there is no page.
+    /// The outcome that prevents a page, such as a damaged or expiring record.
     private var obstacle: Outcome?
     private var readBytes = 0
-    /// In the order of their ranges.
+    /// The cursors, in the order of their ranges.
     private var cursors: [Cursor] = []
     /// The cursors that are not at their end, the one with the lowest key last.
     private var order: [(key: Bytes, position: Int)] = []
@@ -95,7 +95,7 @@ struct ListMerge: Sendable {
         cursors.sort { compareBytes($0.range.start, $1.range.start) < 0 }
     }
 
-    /// In how many places of the engine a page of these shards may have to look.
+    /// The number of engine ranges that a page over these shards may have to seek in.
     static func rangeCount(of parts: [OwnedShard]) -> Int {
         parts.reduce(0) { sum, owned in
             guard case .hash(let count, _) = owned.partitioning else { return sum + 1 }
@@ -190,7 +190,7 @@ struct ListMerge: Sendable {
         var deleted = 0
         var stop: Bytes?
         var obstacle: Outcome?
-        /// False: the scan ends here.
+        /// Adds a record to the chunk. Returns false to end the scan.
         func add(_ routedKey: UnsafeRawBufferPointer, _ record: StoredRecord) -> Bool {
             switch record.isUnlisted ? .over : time.standing(of: record.value) {
             case .there:

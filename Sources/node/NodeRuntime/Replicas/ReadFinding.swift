@@ -6,15 +6,16 @@ import ShardCore
 import ValueCore
 import WireProtocol
 
-/// Between two entries of the log. Valid as long as those bytes.
+/// What a read finds in a record's bytes between two entries of the log. It is valid only as long as those bytes.
 enum ReadFinding {
     /// `presentBytes`: what it counts as, for load and for limits.
     case response(ReadResponse, presentBytes: Int)
-    /// The record, or a field that is asked for, is over by this node's clock alone. Of the hash that may be left:
+    /// The record or a requested field has expired by this node's clock alone. `recordBytes` is the size of the hash that may
+    /// remain.
     case ending(recordBytes: Int)
     case damaged
 
-    /// `names`: the operation's. Only records that have a deadline, or fields, are worth a look at the `time`.
+    /// `names` are the fields that the operation requests. `time` is evaluated only for records with a deadline or fields.
     @inline(__always)
     init(
         _ bytes: UnsafeRawBufferPointer?, for operation: ClientOperation, _ names: FieldNames?,
@@ -42,7 +43,7 @@ enum ReadFinding {
 }
 
 struct ReadResponse {
-    /// Nil: there is none, or it is over.
+    /// The record; nil if there is none or it has expired.
     var record: StoredRecord?
     /// The fields that are wanted of an inline hash.
     var excerpt: HashExcerpt?

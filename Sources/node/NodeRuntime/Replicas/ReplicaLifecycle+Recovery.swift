@@ -25,7 +25,8 @@ extension ReplicaLifecycle {
         backup.recover(found.filter { $0.replica.disk.failure == nil })
     }
 
-    /// What they are found to owe outlasts this process, and the controller that remembers it.
+    /// Gives each replica the log position that the controller remembers of it. A replica that lacks entries records that
+    /// durably.
     func remindReplicas(_ reminders: Reminders) {
         for replica in replicas.owners { rollbackGuard.verify(replica, with: reminders) }
         for replica in replicas.elements where replica.isRaftGroup {

@@ -39,7 +39,7 @@ final class ReplicaLifecycle {
 
     // MARK: Creating
 
-    /// A replica of a new group, whose members are known from the start.
+    /// Creates a replica of a new group, whose members are known from the start.
     func createReplica(_ group: Group, _ id: ReplicaID, _ waiter: Waiter) {
         guard let placement = group.placements.first(where: { $0.replica == id }) else {
             controllers.finish(
@@ -214,7 +214,7 @@ final class ReplicaLifecycle {
         controllers.finish(waiter, error: nil)
     }
 
-    /// A replica that stopped makes room for its successor on this node.
+    /// Removes a stopped replica, so that its successor can be created on this node.
     private func removeStopped(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
             return remove(

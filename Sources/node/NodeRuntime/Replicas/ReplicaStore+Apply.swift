@@ -72,7 +72,7 @@ extension ReplicaStore {
         (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
     }
 
-    /// It needs no response.
+    /// Applies a record that was copied from a shard's former owner. It needs no response.
     func apply(_ record: ImportedRecord) throws(DatabaseError) {
         let shards = changes.contents.state.shards
         guard let owned = shards.importing(record.shard, record.epoch),
@@ -119,7 +119,7 @@ extension ReplicaStore {
         DatabaseError(.staleEpoch, "shard \(shard) changed before the write was applied")
     }
 
-    /// By which deadlines are judged.
+    /// The time by which an operation with this sequencer judges deadlines.
     func time(of sequencer: Sequencer) -> Timestamp { changes.contents.state.time(of: sequencer) }
 
     /// As `locate`, with the shards as the batch leaves them so far.
@@ -144,7 +144,7 @@ extension ReplicaStore {
         try changes.withRecord(of: key.bytes, hash: hash, in: engine) { $0?.version }
     }
 
-    /// Nil when there is no room for it.
+    /// The record before a write, for `SettledWrites`; nil if the batch has no space left for it.
     private func previousRecord(
         _ hash: UInt64, at time: Timestamp
     ) throws(DatabaseError) -> SettledWrites.PreviousRecord? {
@@ -206,7 +206,7 @@ extension ReplicaStore {
         }
     }
 
-    /// Notes a write that need not come again.
+    /// Records a numbered write that has a final outcome, so that it is not repeated.
     func settle(_ operation: ClientOperation, _ error: DatabaseError?) {
         guard let number = operation.number, (error?.code).settlesWrite else { return }
         changes.settled.append(number)

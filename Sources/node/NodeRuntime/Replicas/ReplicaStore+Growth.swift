@@ -7,9 +7,8 @@ import ShardCore
 import ValueCore
 
 extension ReplicaStore {
-    /// Goes on with a claim that met an inline hash, as every replica does. `decision`: what was
-    /// decided of it so far. Precondition: `key` holds the name's, in the shard `owned`; so it does
-    /// afterwards.
+    /// Continues a claim that met an inline hash by moving its fields into a table. `decision` is the claim's outcome so far.
+    /// `key` must hold the hash's storage key in `owned`, and does so again afterwards.
     func grow(
         _ claim: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         _ decision: inout WriteDecision

@@ -10,7 +10,7 @@ import ShardCore
 import StorageAPI
 
 extension ReplicaStore {
-    /// While it is taken in. Puts and deletes look only when they are applied.
+    /// Adds the keys that admitting the operation reads. Puts and deletes read only when they are applied.
     func addKeysRead(taking operation: ClientOperation, to wanted: inout WantedKeys) {
         switch operation.code {
         case .get, .look, .update, .updateName: addKey(of: operation, to: &wanted)
@@ -54,13 +54,13 @@ extension ReplicaStore {
             bytesMax: Self.transactionWorkMax)
     }
 
-    /// In a shard that is being copied here every write looks at its record.
+    /// The storage keys of the records that the transaction reads. In an importing shard, every write reads its record.
     private func recordsRead(by transaction: Transaction) -> [Bytes] {
         transaction.operations.filter { $0.dependsOnPrevious || imports.contains($0.shard) }
             .flatMap(keys(of:))
     }
 
-    /// To see whether it may take effect. These count for no limit of bytes.
+    /// The storage keys whose versions decide whether the transaction takes effect. They count toward no size limit.
     private func versionsRead(by transaction: Transaction) -> [Bytes] {
         transaction.operations.filter { imports.contains($0.shard) }.flatMap(keys(of:))
             + transaction.watched.flatMap { keys($0.shard, $0.epoch, $0.key) }

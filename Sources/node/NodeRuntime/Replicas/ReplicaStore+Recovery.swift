@@ -57,7 +57,7 @@ extension ReplicaStore {
         try store(position, at: StorageLayout.snapshotKey(id))
     }
 
-    /// `RestoredState.owed`.
+    /// Reads the stored value of `RestoredState.owed`.
     func owedPosition() throws(DatabaseError) -> LogPosition? {
         try position(StorageLayout.owedKey(group, replica))
     }

@@ -17,7 +17,7 @@ extension ReplicaStore {
         "transaction too large: the responses to the transaction would have more than"
             + " \(Limits.atomicBytesMax) bytes")
 
-    /// Everything that decides whether it takes effect is looked at by every replica, answered there or not.
+    /// Applies a transaction atomically. Every replica reads all that decides its outcome, whether or not it responds.
     func applyTogether(
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber?
@@ -35,7 +35,7 @@ extension ReplicaStore {
             response: error == nil ? responses.take() : [], inherited: inherited)
     }
 
-    /// Why nothing of it happens, or nil.
+    /// Returns why the transaction is aborted, or nil if it may run.
     private func objection(
         to transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer
     ) throws(DatabaseError) -> DatabaseError? {
@@ -70,8 +70,8 @@ extension ReplicaStore {
         return nil
     }
 
-    /// Does all of it, and writes the answers. An error: it is too much, or wants fields of an
-    /// inline hash that has become a table; what was done is to be taken back.
+    /// Executes the transaction and writes its responses. After an error the caller must undo it: it was too large, or it read
+    /// fields of an inline hash that has become a table.
     private func carryOut(
         _ transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer,
         into responses: inout ByteWriter
@@ -79,7 +79,7 @@ extension ReplicaStore {
         let end = changes.workBytes + Self.transactionWorkMax
         responses.write(UInt32(transaction.encodedCount - transaction.effects.count))
         let joined = JoinedUpdates.all(in: transaction)
-        /// The results of operations that were carried out with an earlier one, by their places.
+        /// The results of operations that were executed together with an earlier one, by their index.
         var early: [Int: Bytes] = [:]
         for (index, var operation) in transaction.operations.enumerated() {
             operation.flags.formUnion(whole.flags.intersection(.previousImported))
@@ -102,8 +102,8 @@ extension ReplicaStore {
         return nil
     }
 
-    /// Does what begins with `first`, and returns the answers by their places. None: nothing was done, since one of the
-    /// updates fails, and each has to show how it ends.
+    /// Executes joined updates and returns their responses by index. If one fails, nothing is done or returned, and they run
+    /// one by one.
     private func carryOut(
         _ updates: JoinedUpdates, _ first: ClientOperation, _ sequencer: Sequencer
     ) throws(DatabaseError) -> [Int: Bytes] {

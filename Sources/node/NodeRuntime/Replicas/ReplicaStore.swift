@@ -8,7 +8,7 @@ import StorageAPI
 
 /// What a store holds beside records.
 struct StoreContents {
-    /// Its number. A snapshot is received into a store of its own, which then takes the place of this one.
+    /// The store's id. A snapshot is received into a new store, which then replaces this one.
     var id: StoreID
     var state: GroupState
     /// Ranges whose records are still to be deleted, oldest first.
@@ -17,7 +17,7 @@ struct StoreContents {
     var sweeps: [KeyRange] = []
     /// Its records may differ from those of the other replicas (Resync.swift).
     var isSuspect = false
-    /// Not stored.
+    /// Hints for running imports.
     var importHints = ImportHints()
 }
 
@@ -40,7 +40,7 @@ final class ReplicaStore {
     /// Nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
     var readers = SnapshotReaders()
-    /// While another replica is being filled.
+    /// The journal of changed keys, kept while another replica pulls a snapshot.
     @exclusivity(unchecked) var journal: ChangeJournal?
     /// `install` has switched to another store, which is not durable yet.
     @exclusivity(unchecked) var isSwitching = false
@@ -102,7 +102,7 @@ final class ReplicaStore {
 
     // MARK: Writing
 
-    /// What follows is added to `changes`, and to nothing else until it is committed.
+    /// Opens a batch. Writes go to `changes`, and take effect only with `commit`.
     func begin() {
         changes.begin(contents)
         ranges?.beginBatch()

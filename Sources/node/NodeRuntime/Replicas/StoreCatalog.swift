@@ -6,11 +6,11 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 
-/// What an engine holds beside the stores of replicas that are there.
+/// Reads an engine's catalog of replicas, stores and tombstones.
 struct StoreCatalog {
     let engine: any StorageEngine
 
-    /// Nil when an entry cannot be read.
+    /// The replicas in the catalog; nil if an entry cannot be read.
     func replicas() throws(DatabaseError) -> [(group: GroupID, replica: ReplicaID, store: StoreID)]?
     {
         var entries: [(GroupID, ReplicaID, StoreID)] = []
@@ -27,7 +27,7 @@ struct StoreCatalog {
         return isDamaged ? nil : entries
     }
 
-    /// The stores in which something lies.
+    /// The stores that have any keys in the engine.
     func stores() throws(DatabaseError) -> [StoreID] {
         var stores: [StoreID] = []
         var next = StoreID(1)
@@ -57,7 +57,7 @@ struct StoreCatalog {
         (try? engine.value(of: StorageLayout.tombstoneKey(group, replica))) ?? nil != nil
     }
 
-    /// Those of whose records something is left.
+    /// The removed replicas that still have records to delete.
     func removed() throws(DatabaseError) -> [(GroupID, ReplicaID, garbage: [KeyRange])] {
         var found: [(GroupID, ReplicaID, Bytes)] = []
         try engine.scan(StorageLayout.tombstoneRange) { key, value in

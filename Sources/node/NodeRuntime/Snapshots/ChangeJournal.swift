@@ -13,7 +13,7 @@ import StorageAPI
 final class ChangeJournal {
     private let store: StoreID
     private let engine: any StorageEngine
-    /// `JournalHeader.written`.
+    /// The cumulative bytes of all batches (`JournalHeader.written`).
     private var writtenBytes: UInt64 = 0
     private var trimmedBefore = LogIndex.none
     /// The bytes of the records that this process has added since the last trim.

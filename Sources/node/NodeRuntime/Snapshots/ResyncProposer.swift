@@ -6,7 +6,7 @@ import ReplicationCore
 import SystemdSupport
 
 final class ResyncProposer {
-    /// A proposal may be lost. A second one only repeats work.
+    /// The interval at which the proposal is repeated, since it may be lost. A second one only repeats work.
     private static let retryInterval = Nanoseconds.seconds(5)
 
     private unowned let replica: any HostedReplica

@@ -19,9 +19,9 @@ final class SnapshotCopy {
         /// The term of the leader.
         var term: Term
         var floor: LogIndex
-        /// The best first, the leader last.
+        /// The nodes to pull from, the best first and the leader last.
         var sources: [NodeID]
-        /// It is slow, or is being replaced.
+        /// Whether the leader is a last resort, because it is slow or is being replaced.
         var avoidsLeader: Bool
         /// Snapshot transfers on this disk share the memory for slices.
         var snapshotCount: Int
@@ -68,7 +68,7 @@ final class SnapshotCopy {
         plan = SnapshotPlan(resuming: progress, now: context.now)
     }
 
-    /// Final. Nothing calls back afterwards.
+    /// Stops the copy for good. No callback follows.
     func stop() {
         isStopped = true
         request?.cancel()

@@ -11,7 +11,8 @@ import ShardCore
 import StorageAPI
 import Synchronization
 
-/// Lies in the engine's directory, so that an older copy of that brings its own progress. All calls block.
+/// The file that lets a snapshot resume. It lies in the engine's directory, so that an older copy of that brings its own
+/// progress. All calls block.
 final class SnapshotProgressFile: Sendable {
     private static let magic = Bytes("RKFILL01".utf8)
 
@@ -49,7 +50,7 @@ final class SnapshotProgressFile: Sendable {
         }
     }
 
-    /// Durably. Later writes through this object do nothing.
+    /// Removes the file durably. Later writes through this object do nothing.
     func remove() throws(DatabaseError) {
         let isRetry = isRemoved.withLock { exchange(&$0, with: true) }
         _ = unlink(path + ".tmp")

@@ -76,7 +76,7 @@ final class SnapshotSource {
         kept[target] = nil
     }
 
-    /// The store is about to be replaced or removed.
+    /// Ends all views of the store, which is about to be replaced or removed.
     func revokeViews() {
         revocation.isRevoked.store(true, ordering: .sequentiallyConsistent)
         revocation = Revocation()

@@ -36,7 +36,7 @@ final class SnapshotSpace {
 
     func release() { (admission, measurement) = (SnapshotAdmission(), nil) }
 
-    /// Called with each lease, so that its word about the majority is fresh.
+    /// Decides whether the copy has enough disk space. It is called with each lease, whose `hasMajority` is then fresh.
     func review(_ lease: SnapshotLease, for copy: SnapshotCopy) {
         let disk = replica.disk
         let claims = otherClaims().filter { $0 > 0 }
@@ -87,8 +87,8 @@ final class SnapshotSpace {
         return measurement?.bytes ?? 0
     }
 
-    /// Leaves the replica as if its engine were put back from an empty copy: it votes as if it still had its log, and
-    /// does not stand. The engine becomes durable first, and a start in between finds `Restart.engineBehind`.
+    /// Drops the replica's records to make space. It then votes as if it still had its log, and does not campaign. The engine
+    /// becomes durable first, and a start in between finds `Restart.engineBehind`.
     private func dropRecords() {
         let (store, disk) = (replica.store, replica.disk)
         let (last, membership) = (replica.core.lastPosition, replica.core.membership)

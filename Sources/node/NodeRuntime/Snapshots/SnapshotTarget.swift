@@ -22,7 +22,6 @@ final class SnapshotTarget {
     private let transfers: Transfers
     private unowned let notices: any SnapshotNoticeSender
     private var copy: SnapshotCopy?
-    /// The phase of `copy`.
     private var phase = Phase.copying
     private var hasLoggedStart = false
     private var order = SnapshotOrder() {
@@ -46,7 +45,7 @@ final class SnapshotTarget {
     var resyncDue: Instant { order.resyncDue }
     var store: StoreID? { copy?.store }
 
-    /// Also for a copy that an earlier process left.
+    /// Begins a copy into `store`, or resumes one that an earlier process left.
     func begin(into store: StoreID, from progress: SnapshotPullProgress) {
         (phase, hasLoggedStart) = (.copying, false)
         copy = SnapshotCopy(

@@ -48,7 +48,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
         if !isIdle { startTimer() }
     }
 
-    /// The replica has ended.
+    /// Stops all roles, because the replica has stopped.
     func end() {
         timer.take()?.cancel()
         leader.cancelAll()
@@ -62,7 +62,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Leader
 
-    /// These two include pushed snapshots.
+    /// The number of snapshots being sent, including pushed ones.
     var sendingCount: Int { leader.count + (replica.pushedSnapshots?.sendingCount ?? 0) }
     func progressBytes(of member: ReplicaID) -> UInt64? {
         leader.progressBytes(of: member)
@@ -80,7 +80,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Target
 
-    /// A pulled or a pushed snapshot.
+    /// Whether a pulled or a pushed snapshot is being received.
     var isReceiving: Bool { orderedIn != nil || replica.pushedSnapshots?.store != nil }
     /// The term of the leader that has ordered a snapshot transfer.
     var orderedIn: Term? { target.orderedIn }
@@ -157,7 +157,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
         }
     }
 
-    /// All but `member` itself.
+    /// Sends the notice to all members except `member` itself.
     func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID) {
         for other in replica.core.membership.all where other.replica != member {
             send(notice, about: member, to: other.node)

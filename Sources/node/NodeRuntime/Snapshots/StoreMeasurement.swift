@@ -3,10 +3,10 @@
 import KVBase
 import NodeCore
 
-/// Ends when it is released.
+/// Measures the size of a store by scanning it. The scan ends when this object is released.
 final class StoreMeasurement {
     let store: StoreID
-    /// So far, and therefore a lower bound.
+    /// The bytes measured so far, which are a lower bound.
     private(set) var bytes: UInt64 = 0
     private let source: ReplicaStore
     private let disk: Disk

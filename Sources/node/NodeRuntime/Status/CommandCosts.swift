@@ -5,7 +5,7 @@ import LeaderCommands
 import NodeCore
 import TelemetryCore
 
-/// Covers the current period and the previous one.
+/// The calls and CPU time of each command, in the current period and the previous one.
 struct CommandCosts {
     struct Call {
         /// Consists of the product's own command names and hexadecimal digits, so JSON needs no escapes.
@@ -27,7 +27,7 @@ struct CommandCosts {
         var errors: UInt64 = 0
         var aborts: UInt64 = 0
         var cpuTime = Nanoseconds.zero
-        /// In microseconds.
+        /// The durations of the calls, in microseconds.
         var durations = LatencyHistogram()
 
         var json: String {
@@ -53,7 +53,7 @@ struct CommandCosts {
         }
     }
 
-    /// Per period. An application that builds its scripts from data has a new name for each call.
+    /// The most command names per period. An application that builds its scripts from data has a new name for each call.
     static let namesMax = 1_000
 
     private var current: [String: Line] = [:]

@@ -33,7 +33,7 @@ private struct NodePage {
     let known: NodeStatus.Snapshot
     let request: AdminRequest
 
-    /// One that was frozen is still registered with, beside the one that took its place.
+    /// The controller that responded last as the active one. The node may also still be registered with a frozen predecessor.
     var activeController: NodeStatus.ControllerStatus? {
         known.controllers.filter { $0.isRegistered && acceptSender($0) }
             .max { $0.heardAt ?? .origin < $1.heardAt ?? .origin }
@@ -192,7 +192,7 @@ private struct NodePage {
                 })
     }
 
-    /// For look-up only.
+    /// The peers with an open connection.
     private var reached: Set<NodeID> { Set(known.peers.filter(\.isOpen).map(\.node)) }
 
     func link(to path: String, of controller: NodeStatus.ControllerStatus) -> String? {

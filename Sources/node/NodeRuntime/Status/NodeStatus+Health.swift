@@ -4,9 +4,8 @@ import KVBase
 import ReplicatedLog
 
 extension NodeStatus {
-    /// What rises while the log writer of a disk gets on with what it was given; nil while it has
-    /// nothing to do. A write that the disk does not end is the disk's doing, not the thread's: a
-    /// restart would make it no faster, and slow disks are found and told otherwise.
+    /// A counter that rises while a disk's log writer makes progress; nil while it is idle or waits for the disk. A restart by
+    /// the watchdog would not make a slow disk faster.
     func logProgress(_ index: Int) -> UInt64? {
         guard let disk = read().disks.first(where: { $0.index == index }), !disk.isFailed else {
             return nil

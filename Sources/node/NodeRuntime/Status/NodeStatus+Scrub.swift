@@ -36,7 +36,7 @@ extension NodeStatus {
         }
     }
 
-    /// What rises while a check computes; nil otherwise.
+    /// A counter that rises while a scrub computes; nil otherwise.
     func scrubProgress(_ index: Int) -> UInt64? {
         read().disks.first { $0.index == index }?.scrub.progress
     }

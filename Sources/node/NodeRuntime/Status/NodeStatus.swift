@@ -13,22 +13,22 @@ import StorageAPI
 import Synchronization
 import Trust
 
-/// Published by the loop every second; read by the admin server's thread.
+/// The node's status for metrics and debug pages. The loop publishes it every second, and the admin server's thread reads it.
 final class NodeStatus: Sendable {
     struct Snapshot: Sendable {
         var isAdmitted = false
-        /// Why the controllers do not take this node; nil while one does, and when none said so.
+        /// Why the controllers reject this node; nil if it is registered, or none has rejected it.
         var refusal: String?
         /// Why it has no certificate, which its cluster wants; nil when all is well.
         var admissionProblem: String?
-        /// Why its certificate cannot be renewed, though it counts still.
+        /// Why the node's certificate, which is still valid, cannot be renewed.
         var renewalProblem: String?
-        /// The cluster has it in the spare pool.
+        /// Whether the node is in the spare pool.
         var isSpare = false
         var leaders = 0
         var followers = 0
         var learners = 0
-        /// Replicas of quorum tables.
+        /// The number of replicas of quorum tables.
         var owners = 0
         /// Replicas that know no leader.
         var leaderless = 0
@@ -57,7 +57,7 @@ final class NodeStatus: Sendable {
         var peers: [PeerStatus] = []
         var controllersConnected = 0
         var controllers: [ControllerStatus] = []
-        /// This one, and all of the cluster.
+        /// This node's id.
         var node = NodeID.none
         var nodes: [Node] = []
         var routers = 0
@@ -70,7 +70,6 @@ final class NodeStatus: Sendable {
         var backup: BackupReport?
     }
 
-    /// What there is to know of one replica.
     struct ReplicaStatus: Sendable {
         var group: GroupID
         var replica: ReplicaID
@@ -103,17 +102,17 @@ final class NodeStatus: Sendable {
         case unknown
     }
 
-    /// One of the setting `controllers`.
+    /// The state of the link to one of the configured controllers.
     struct ControllerStatus: Sendable {
         var address: SocketAddress
-        /// Nil while there is no connection.
+        /// The controller's name; nil while there is no connection.
         var name: String?
-        /// Empty when it has none, or there is no connection.
+        /// The controller's admin address; empty if it has none, or there is no connection.
         var admin: String
-        /// Whether that speaks TLS; nil for a version that does not tell.
+        /// Whether the admin address uses TLS; nil for a release that does not report it.
         var isSecure: Bool?
         var isRegistered: Bool
-        /// When it answered last as the one that acts.
+        /// When the controller last responded as the active one.
         var heardAt: Instant?
         /// Why the last connection ended.
         var problem: String?
@@ -128,13 +127,13 @@ final class NodeStatus: Sendable {
     }
 
     struct DiskStatus: Sendable {
-        /// In the settings.
+        /// The disk's position in the setting `data`.
         var index: Int
         var path: String
         var isFailed: Bool
         var isSlow: Bool
         var isFull: Bool
-        /// What a write of the log and a read through an engine cost now.
+        /// The current latency of a log write.
         var logDelay: Nanoseconds
         var engineDelay: Nanoseconds
         var fileSystem: UInt64
@@ -150,13 +149,13 @@ final class NodeStatus: Sendable {
     private let current = Mutex(Snapshot())
     private let tickCount = Atomic<UInt64>(0)
 
-    /// Looks of the loop at its replicas so far.
+    /// The number of ticks so far, by which the watchdog sees that the loop runs.
     var ticks: UInt64 { tickCount.load(ordering: .relaxed) }
     func countTick() { tickCount.wrappingAdd(1, ordering: .relaxed) }
 
     private let recovery = Mutex(Recovery())
 
-    /// How far the start is.
+    /// The progress of the recovery at startup.
     private struct Recovery {
         var began = EventLoop.monotonicNow()
         var ended: Instant?
@@ -164,7 +163,7 @@ final class NodeStatus: Sendable {
         var total: [UInt64] = []
     }
 
-    /// The replay of one disk's log went on.
+    /// Records the progress of replaying one disk's log.
     func recovered(disk: Int, of disks: Int, done: UInt64, total: UInt64) {
         recovery.withLock { recovery in
             if recovery.done.count != disks {
@@ -176,7 +175,7 @@ final class NodeStatus: Sendable {
         }
     }
 
-    /// Disks and replicas are there.
+    /// Records that all disks are open and all replicas recovered.
     func endRecovery() { recovery.withLock { $0.ended = EventLoop.monotonicNow() } }
 
     func publish(_ snapshot: Snapshot) { current.withLock { $0 = snapshot } }
@@ -326,7 +325,7 @@ final class NodeStatus: Sendable {
         }
     }
 
-    /// Peers that have series of their own.
+    /// The most peers that get metric series of their own.
     private static let peersMax = 64
 
     private func registerDisks(in registry: MetricsRegistry) {

@@ -8,7 +8,7 @@ struct UsageReporter {
     private static let refreshInterval = Nanoseconds.seconds(5)
 
     private var span: UsageSpan
-    /// Turns with `span`, but over the untimed CPU time.
+    /// The same periods as `span`, measured in untimed CPU time.
     private var untimedSpan: UsageSpan
     private var refreshedAt = Instant.origin
     private(set) var report = TableReport()

@@ -5,7 +5,7 @@ import NodeCore
 import StorageAPI
 import Threads
 
-/// Raw values are on the wire: never renumber.
+/// What a transfer copies. The raw values are on the wire, so never renumber them.
 enum TransferKind: UInt8 {
     /// A shard that is moved or restored.
     case shard = 0
@@ -48,7 +48,7 @@ final class BlockWriter {
     private let bytesMax: Int
     private let emit: (RecordBlock) -> Void
     @exclusivity(unchecked) private var block = RecordBlock()
-    /// Appended or passed over.
+    /// The bytes that were appended or skipped.
     @exclusivity(unchecked) private(set) var byteCount = 0
 
     init(bytesMax: Int, emit: @escaping (RecordBlock) -> Void) {

@@ -20,12 +20,12 @@ struct UnverifiedResponse: Sendable {
     }
 }
 
-/// Lives as long as one connection: any failure ends all its pulls.
+/// The connection on which a node pulls from one source. Any failure ends all its pulls.
 final class PullLink {
     typealias Completion = (Result<UnverifiedResponse, DatabaseError>) -> Void
 
     private static let silenceMax = Nanoseconds.seconds(5)
-    /// For one pull while its source answers pings: a disk there may hang.
+    /// The time limit for one pull from a source that still responds to pings, since a disk there may hang.
     private static let stallMax = Nanoseconds.seconds(30)
     /// A source may exceed the requested size by framing, a few records and the summary.
     private static let responseBytesMax = 4 * PullRequest.bytesMax

@@ -10,7 +10,7 @@ import WireProtocol
 
 /// The loop takes the view and sends finished frames. The disk's reader thread does all work per record.
 final class PullServer {
-    /// Each holds an engine view.
+    /// The most pulls at a time, since each holds an engine view.
     private static let pullsMax = 64
 
     private let context: NodeContext

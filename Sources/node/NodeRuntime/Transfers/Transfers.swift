@@ -106,7 +106,7 @@ final class Transfers {
         try endpoint(notice.group, notice.kind)?.receive(notice: notice.body, from: sender)
     }
 
-    /// Called every second.
+    /// Closes the pull links that are unused or unresponsive. Call it every second.
     func closeSilentLinks() {
         for (_, link) in links.sortedByKey { link.closeIfSilent() }
         links = links.filter { !$0.value.isClosed }
