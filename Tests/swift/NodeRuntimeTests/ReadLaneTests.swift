@@ -47,7 +47,7 @@ import WireProtocol
             writer.writeRaw(operation)
         }
         try writer.bytes.withUnsafeBytes { try frames.append($0, (isLed: true, received: 7)) }
-        outcome = lane.response(
+        outcome = lane.serve(
             &frames, clock: clock * 1_000_000,
             isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) },
             unconfirmed: UnconfirmedResponses(),

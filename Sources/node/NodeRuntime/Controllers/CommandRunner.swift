@@ -234,7 +234,7 @@ extension HostedReplica {
     /// The most up-to-date follower that responds, as the target of a leadership transfer; nil if there is none.
     func bestSuccessor(at now: Instant) -> ReplicaID? {
         core.progress
-            .filter { $0.state == .replicate && isAnswering($0, at: now) }
+            .filter { $0.state == .replicate && isResponding($0, at: now) }
             .max { ($0.match, $1.member.replica) < ($1.match, $0.member.replica) }?
             .member.replica
     }
@@ -244,14 +244,14 @@ extension HostedReplica {
 
     /// The other voters that respond.
     func successors(at now: Instant) -> [ReplicaID] {
-        core.progress.filter { isAnswering($0, at: now) }.map(\.member.replica)
+        core.progress.filter { isResponding($0, at: now) }.map(\.member.replica)
     }
 
-    private func isAnswering(_ follower: FollowerProgress, at now: Instant) -> Bool {
+    private func isResponding(_ follower: FollowerProgress, at now: Instant) -> Bool {
         core.membership.isVoter(follower.member.replica)
-            && follower.acknowledgedAt.map { now - $0 < Self.answersWithin } ?? false
+            && follower.acknowledgedAt.map { now - $0 < Self.responseTimeMax } ?? false
     }
 
     /// A follower responds to every heartbeat, so one that is silent for this long counts as unreachable.
-    private static var answersWithin: Nanoseconds { .milliseconds(500) }
+    private static var responseTimeMax: Nanoseconds { .milliseconds(500) }
 }

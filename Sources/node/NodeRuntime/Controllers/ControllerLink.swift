@@ -20,7 +20,7 @@ protocol ControllerLinkDelegate: AnyObject {
 
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError)
     /// `refusal` is nil if the controller has accepted the registration.
-    func didAnswer(refusal: String?)
+    func didRespond(refusal: String?)
     func receive(_ role: ControllerRole)
     func receive(_ commands: NodeCommands)
     func follow(_ update: MapUpdate) -> Bool
@@ -83,7 +83,7 @@ final class ControllerLink {
 
     func sendHeartbeat() {
         guard isRegistered, let connection = client?.connection, !connection.isCongested else {
-            // What changed is not told twice.
+            // Changes are reported only once, so the next heartbeat must carry all reports.
             sentThrough = ShardID.none
             return
         }
@@ -103,7 +103,7 @@ final class ControllerLink {
     private func takeReports() -> [ShardReport] {
         var reports: [ShardReport] = []
         var bytes = 0
-        func take(_ report: ShardReport) -> Bool {
+        func add(_ report: ShardReport) -> Bool {
             guard bytes < Limits.pieceBytesMax else { return false }
             reports.append(report)
             bytes += 36 + (report.middle?.count ?? 0) + report.spread.byteCount
@@ -111,14 +111,14 @@ final class ControllerLink {
         }
         for shard in sizes.changed {
             guard let report = sizes.reports[shard] else { continue }
-            if !take(report) {
+            if !add(report) {
                 sentThrough = ShardID.none
                 return reports
             }
         }
-        guard let told = sentThrough else { return reports }
-        for report in sizes.reports.elements where report.shard > told {
-            guard take(report) else { return reports }
+        guard let last = sentThrough else { return reports }
+        for report in sizes.reports.elements where report.shard > last {
+            guard add(report) else { return reports }
             sentThrough = report.shard
         }
         sentThrough = nil
@@ -141,11 +141,6 @@ final class ControllerLink {
     func reportUnreachable(_ peer: NodeID) {
         guard isRegistered else { return }
         client?.connection?.send(.unreachable) { $0.write(peer) }
-    }
-
-    private func watch() {
-        guard let connection = client?.connection else { return }
-        watch(connection, from: context.cluster.map.revision)
     }
 
     private func watch(_ connection: RPCConnection, from revision: Revision) {
@@ -191,8 +186,8 @@ extension ControllerLink: RPCConnectionDelegate {
             heardAt = context.now
             sentThrough = ShardID.none
             lastError = nil
-            delegate.didAnswer(refusal: nil)
-            watch()
+            delegate.didRespond(refusal: nil)
+            if let open = client?.connection { watch(open, from: context.cluster.map.revision) }
             sendHeartbeat()
             sendTelemetry()
             ping(clockOffset: nil)
@@ -224,7 +219,7 @@ extension ControllerLink: RPCConnectionDelegate {
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         let wasRegistered = isRegistered
         (isRegistered, isAsked) = (false, false)
-        if let reason, reason.isRefusal { delegate.didAnswer(refusal: reason.message) }
+        if let reason, reason.isRefusal { delegate.didRespond(refusal: reason.message) }
         // Refused registrations repeat with every attempt: say it once.
         if let reason, wasRegistered || reason != lastError {
             context.log.warning(

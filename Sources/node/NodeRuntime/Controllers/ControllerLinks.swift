@@ -31,7 +31,7 @@ final class ControllerLinks {
     var refusal: String? { isRegistered ? nil : lastRefusal }
 
     /// Records the response to a registration. `reason` is nil if it was accepted.
-    func didAnswer(refusal reason: String?) { lastRefusal = reason }
+    func didRespond(refusal reason: String?) { lastRefusal = reason }
 
     /// Records the term of a controller's commands. Returns false if a controller with a higher term has sent any.
     func accept(_ term: Term) -> Bool {

@@ -123,14 +123,14 @@ final class BackupAgent {
 
     /// Reports the stored positions to the other replicas, which can then release those changes.
     private func sendProgress(_ progress: [BackupProgress]) {
-        var told: [NodeID: [BackupProgress]] = [:]
+        var byNode: [NodeID: [BackupProgress]] = [:]
         for one in progress {
             guard let replica = replicas.replica(of: one.group) else { continue }
             for member in replica.core.membership.all where member.node != context.cluster.node {
-                told[member.node, default: []].append(one)
+                byNode[member.node, default: []].append(one)
             }
         }
-        for (node, progress) in told.sorted(by: { $0.key < $1.key }) {
+        for (node, progress) in byNode.sorted(by: { $0.key < $1.key }) {
             context.peers.send(.backupProgress, to: node) { writer in
                 for one in progress { one.encode(into: &writer) }
             }

@@ -11,7 +11,7 @@ import WireProtocol
 /// Keeps backup objects on the local disk until they are uploaded. Each has its final name, and names sort by age. The
 /// uploader's thread owns it, and the sender's thread also reads it.
 final class ChangeSpool: Sendable {
-    private static let noteBytesMax = 16 << 20
+    private static let progressBytesMax = 16 << 20
 
     /// The most bytes of all objects together.
     let bytesMax: UInt64
@@ -30,17 +30,17 @@ final class ChangeSpool: Sendable {
 
     /// Removes the spool of an earlier process, when this one has no backup destination.
     static func clear(_ directory: String) {
-        unlink(notePath(in: directory))
+        unlink(progressPath(in: directory))
         let objects = DirectoryStore(path: objectPath(in: directory), creates: false)
         for name in (try? objects.list()) ?? [] { try? objects.delete(name) }
         rmdir(objects.path)
     }
 
     private static func objectPath(in directory: String) -> String { "\(directory)/data-backup" }
-    private static func notePath(in directory: String) -> String {
+    private static func progressPath(in directory: String) -> String {
         "\(directory)/data-backup-stored"
     }
-    private var notePath: String { Self.notePath(in: directory) }
+    private var progressPath: String { Self.progressPath(in: directory) }
 
     // MARK: Objects
 
@@ -60,13 +60,13 @@ final class ChangeSpool: Sendable {
 
     /// Durable when it returns. The object's number is higher than all before.
     func write(_ name: String, _ bytes: Bytes) throws(DatabaseError) -> UInt64 {
-        try expectRoom(for: bytes.count)
+        try checkSpace(for: bytes.count)
         try objects.put(name, bytes)
         return add(name)
     }
 
     /// Throws unless the spool can take `count` more bytes without using the space that the data needs.
-    private func expectRoom(for count: Int) throws(DatabaseError) {
+    private func checkSpace(for count: Int) throws(DatabaseError) {
         guard let size = volume.space,
             size.freeBytes < DiskSpace.spare(of: size.totalBytes) + UInt64(count)
         else { return }
@@ -95,12 +95,12 @@ final class ChangeSpool: Sendable {
     func record(_ stored: [BackupProgress]) throws(DatabaseError) {
         var writer = ByteWriter()
         writer.write(list: stored) { writer, one in one.encode(into: &writer) }
-        try DurableFile.replace(notePath, with: writer.take(), bytesMax: Self.noteBytesMax)
+        try DurableFile.replace(progressPath, with: writer.take(), bytesMax: Self.progressBytesMax)
     }
 
     /// Reads the saved upload progress. It is empty if the file is missing or damaged, and the backup then starts over.
     func noted() -> [BackupProgress] {
-        let bytes = try? DurableFile.read(notePath, bytesMax: Self.noteBytesMax)
+        let bytes = try? DurableFile.read(progressPath, bytesMax: Self.progressBytesMax)
         let stored = try? ByteReader.decode(bytes ?? []) { (reader) throws(DatabaseError) in
             try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
                 try BackupProgress(from: &reader)

@@ -19,7 +19,7 @@ import WireProtocol
 
 final class ChangeUploader: Sendable {
     /// The uploader's state, published so that the event loop can read it without waiting.
-    struct Outlook: Sendable {
+    struct Published: Sendable {
         var report = BackupReport()
         /// `ChangeTap.neededLog`, as of the last time that the upload progress was made durable.
         var neededLog: [GroupID: LogPosition] = [:]
@@ -67,7 +67,7 @@ final class ChangeUploader: Sendable {
     private let log: ComponentLog
     /// Belongs to `thread`, so the lock is never contended.
     private let state: Mutex<State>
-    private let outlook: Mutex<Outlook>
+    private let outlook: Mutex<Published>
     private let thread: WorkerThread
     private let sender: WorkerThread
     /// The bytes that the loop has delivered and the thread has not processed yet.
@@ -90,14 +90,14 @@ final class ChangeUploader: Sendable {
         let bounds = ChangeTap.Bounds(spoolBytes: spool.bytesMax, memoryBytes: memoryBytes)
         deliveriesMax = max(Self.deliveriesMin, bounds.nodeBytes / 4)
         state = Mutex(State(tap: ChangeTap(bounds: bounds), now: now))
-        outlook = Mutex(Outlook(time: now))
+        outlook = Mutex(Published(time: now))
         thread = try WorkerThread(name: "backup")
         sender = try WorkerThread(name: "backup-send")
     }
 
     // MARK: From the loop
 
-    var current: Outlook { outlook.withLock { $0 } }
+    var current: Published { outlook.withLock { $0 } }
 
     /// The position up to which each group's log may be released; nil if the backup no longer restricts that.
     func neededLog(at now: Instant) -> [GroupID: LogPosition]? {
@@ -282,7 +282,7 @@ final class ChangeUploader: Sendable {
             report.assignments[index].pagesDue =
                 state.pagesDue[report.assignments[index].group] ?? 1
         }
-        let outlook = Outlook(
+        let outlook = Published(
             report: report,
             neededLog: state.neededLog,
             progress: state.tap.progress.map { BackupProgress(group: $0, stored: $1) },

@@ -74,9 +74,9 @@ final class PageCopies {
 
     /// Publishes the number of due pages. Controllers wait for it to reach zero, so it must never be too low.
     private func publishDue() {
-        var told = due
-        for group in renewed { told[group] = max(told[group] ?? 0, 1) }
-        uploader.setPagesDue(told)
+        var counts = due
+        for group in renewed { counts[group] = max(counts[group] ?? 0, 1) }
+        uploader.setPagesDue(counts)
     }
 
     private func begin(_ due: DuePage) {

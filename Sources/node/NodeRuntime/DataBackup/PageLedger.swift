@@ -31,7 +31,7 @@ struct DuePage: Sendable {
 /// it.
 final class PageLedger: Sendable {
     /// A shard with keys of which no page is known.
-    private struct Stranger: Hashable {
+    private struct UnknownShard: Hashable {
         var group: GroupID
         var shard: ShardID
         var epoch: Epoch
@@ -45,7 +45,7 @@ final class PageLedger: Sendable {
         var books: [GroupID: PageIndex] = [:]
         /// Whether each one's pages were looked up. That happens on the second encounter, because a new table needs no page,
         /// which is known once its log is uploaded.
-        var strangers: [Stranger: Bool] = [:]
+        var strangers: [UnknownShard: Bool] = [:]
         var gaps: [GroupID: LogIndex] = [:]
         /// The shard that was chosen last, for taking turns.
         var last: (GroupID, ShardID) = (.none, .none)
@@ -105,7 +105,7 @@ final class PageLedger: Sendable {
             } catch {
                 state.withLock { state in
                     for one in unknown {
-                        state.strangers[Stranger(one.owned, of: one.group)] = false
+                        state.strangers[UnknownShard(one.owned, of: one.group)] = false
                     }
                 }
                 throw error
@@ -119,7 +119,7 @@ final class PageLedger: Sendable {
         let groups = Set(demands.map(\.group))
         state.books = state.books.filter { groups.contains($0.key) }
         state.gaps = state.gaps.filter { groups.contains($0.key) }
-        var strangers: [Stranger: Bool] = [:]
+        var strangers: [UnknownShard: Bool] = [:]
         var unknown: [DuePage] = []
         for demand in demands {
             let isTorn = demand.gap > state.gaps[demand.group] ?? .none
@@ -129,7 +129,7 @@ final class PageLedger: Sendable {
                 if isTorn { state.books[demand.group]?.forget(range, of: table) }
                 let holes = state.books[demand.group]?.holes(in: range, of: table) ?? [range]
                 guard !holes.isEmpty else { continue }
-                let stranger = Stranger(owned, of: demand.group)
+                let stranger = UnknownShard(owned, of: demand.group)
                 let wasAsked = isTorn ? false : state.strangers[stranger]
                 strangers[stranger] = wasAsked != nil
                 if wasAsked == false {
@@ -174,7 +174,9 @@ final class PageLedger: Sendable {
                     changedBytesMin: state.changedBytesMin)
                 guard let range = due else { continue }
                 counts[demand.group, default: 0] += 1
-                guard state.strangers[Stranger(owned, of: demand.group)] != false else { continue }
+                guard state.strangers[UnknownShard(owned, of: demand.group)] != false else {
+                    continue
+                }
                 let page = DuePage(group: demand.group, owned: owned, range: range)
                 first = first ?? page
                 if next == nil, (demand.group, owned.shard.id) > state.last { next = page }

@@ -471,11 +471,11 @@ final class Disk {
         metrics.engineFileOpens.increment(
             by: max(engineFigures.fileOpens, countedOpens) - countedOpens)
         size.freeBytes = min(size.freeBytes, engineFigures.spaceBytes)
-        keepReserve()
+        maintainReserve()
     }
 
     /// Creates or removes the reserve file, on a thread that never waits for disk space.
-    private func keepReserve() {
+    private func maintainReserve() {
         let (volume, total) = (volume, size.totalBytes)
         let unflushed = engineFigures.unflushedBytes
         switch space.look(total: total, free: size.freeBytes, unflushed: unflushed) {

@@ -17,12 +17,7 @@ struct PendingFetches {
         var operations: [(bytes: Bytes, waiter: Waiter)]
 
         var hasWrite: Bool {
-            operations.contains { operation in
-                operation.bytes.withUnsafeBytes { bytes in
-                    var reader = ByteReader(bytes)
-                    return (try? ClientOperation(from: &reader))?.code.isWrite ?? true
-                }
-            }
+            operations.contains { (try? $0.bytes.withOperation { $0.code.isWrite }) ?? true }
         }
     }
 

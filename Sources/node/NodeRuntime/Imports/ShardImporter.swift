@@ -91,7 +91,7 @@ final class ShardImporter {
         let target = isHere || others.isEmpty ? own : others[copies.turn % others.count].node
         if target == own {
             return shardReads.receive(
-                ShardRead(request: request, requester: target, came: context.now))
+                ShardRead(request: request, requester: target, receivedAt: context.now))
         }
         context.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
     }
@@ -229,22 +229,18 @@ final class ShardImporter {
             !writes.requests.isWritten(key.withUnsafeBytes { stableHash($0) })
         else { return false }
         for (bytes, _) in fetch.operations {
-            let isRead = bytes.withUnsafeBytes { bytes in
-                var reader = ByteReader(bytes)
-                guard let operation = try? ClientOperation(from: &reader) else { return false }
-                return !operation.code.isWrite && !operation.flags.contains(.quorumRead)
+            let isRead = try? bytes.withOperation {
+                !$0.code.isWrite && !$0.flags.contains(.quorumRead)
             }
-            guard isRead else { return false }
+            guard isRead == true else { return false }
         }
         return record.withStored { record in
             // Its deadline counts only now: an older record must not take its place.
             let time = records.readTime
             var findings: [(StoredRecord?, HashExcerpt?)] = []
             for (bytes, _) in fetch.operations {
-                let finding = bytes.withUnsafeBytes { bytes in
-                    var reader = ByteReader(bytes)
-                    return try? time.standing(
-                        of: record.value, ClientOperation(from: &reader).fieldNames())
+                let finding = try? bytes.withOperation { (operation) throws(DatabaseError) in
+                    try time.standing(of: record.value, operation.fieldNames())
                 }
                 // What cannot be read is dealt with once it is logged.
                 guard let (standing, excerpt) = finding else { return false }
@@ -258,11 +254,9 @@ final class ShardImporter {
                 let ((bytes, waiter), (present, excerpt)) = (
                     fetch.operations[index], findings[index]
                 )
-                return bytes.withUnsafeBytes { bytes in
-                    var reader = ByteReader(bytes)
-                    guard let operation = try? ClientOperation(from: &reader) else { return true }
-                    return respondUnlessBusy(operation, waiter, present, excerpt)
-                }
+                return
+                    (try? bytes.withOperation { respondUnlessBusy($0, waiter, present, excerpt) })
+                    ?? true
             }
             return true
         }

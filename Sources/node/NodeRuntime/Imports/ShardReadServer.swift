@@ -14,7 +14,7 @@ struct ShardRead {
     /// Whether the scan passes any number of deleted records. A node of the first release needs that, since it takes a
     /// response without records for the end of the shard.
     var passesAll = false
-    var came: Instant
+    var receivedAt: Instant
 }
 
 /// Responds to the groups that import a shard from a replica on this node.
@@ -42,7 +42,7 @@ final class ShardReadServer {
         // The copy itself asks for one chunk at a time.
         guard read.request.to != nil else { return respond(read) }
         if waiting.isEmpty {
-            if read.came <= context.shares.shardReads.end(from: read.came),
+            if read.receivedAt <= context.shares.shardReads.end(from: read.receivedAt),
                 context.peers.hasSpace(to: read.requester)
             {
                 return respond(read)
@@ -56,7 +56,7 @@ final class ShardReadServer {
         context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
             // Another replica has been asked for these.
             let start = context.now
-            var left = waiting.drop { start - $0.came > ShardCopies.responseWait }
+            var left = waiting.drop { start - $0.receivedAt > ShardCopies.responseWait }
             waiting = []
             while context.now <= start + TurnShares.engineShare, let read = left.popFirst() {
                 if context.peers.hasSpace(to: read.requester) {

@@ -65,7 +65,7 @@ final class ReadLane {
 
     /// Responds to the reads that it can in the first of `frames`, and removes them. `clock` is the wall clock for `ReadTime`.
     /// `isPostponed` says whether an earlier request for a key waits. `replica` is called once per group.
-    func response(
+    func serve(
         _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
         unconfirmed: UnconfirmedResponses, timing: Timing? = nil,
         replica: (GroupID) -> Group?

@@ -56,7 +56,7 @@ extension RequestIntake {
                 scale: $0)
         }
         let start = timing == nil ? Nanoseconds.zero : vitals.threadClock()
-        var outcome = session.lane.response(
+        var outcome = session.lane.serve(
             &session.unread, clock: clock,
             isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed, timing: timing,
             replica: { group in

@@ -90,7 +90,8 @@ final class InboundConnection: RPCConnectionDelegate {
             handlers.services.shardReads.receive(
                 ShardRead(
                     request: try ShardReadRequest(from: &reader), requester: peer.node,
-                    passesAll: peer.formatVersions == .first, came: handlers.services.context.now))
+                    passesAll: peer.formatVersions == .first,
+                    receivedAt: handlers.services.context.now))
         case (.shardRecords, .node):
             let records = try ShardRecords(from: &reader)
             handlers.services.replicas[records.target]?.receive(records)

@@ -81,5 +81,4 @@ final class RequestCounter {
     func costRequest(_ owned: OwnedShard, _ waiter: Waiter) -> CostBatch.Request {
         CostBatch.Request(waiter, group: group, shard: owned.shard.id, table: owned.shard.table)
     }
-
 }

@@ -22,9 +22,7 @@ extension RequestIntake {
         let session = sessions[waiter]
         guard session != nil || waiter.slot == Waiter.commandSlot else { return }
         do throws(DatabaseError) {
-            try operation.withRawBytes { (bytes) throws(DatabaseError) in
-                var reader = ByteReader(bytes)
-                let operation = try ClientOperation(from: &reader)
+            try operation.withOperation { (operation) throws(DatabaseError) in
                 if let session { return carryOut(operation, waiter, session) }
                 guard admit(operation, waiter) else {
                     throw DatabaseError(.overloaded, "too many requests are in flight; try again")
@@ -83,11 +81,7 @@ extension RequestIntake {
 
     /// Admits an operation that has waited and is now first in line. Returns false if it must wait again.
     func admit(_ operation: Bytes, _ waiter: Waiter) -> Bool {
-        operation.withUnsafeBytes { bytes in
-            var reader = ByteReader(bytes)
-            guard let operation = try? ClientOperation(from: &reader) else { return true }
-            return admit(operation, responder.unconfirmed.withdraw(waiter))
-        }
+        (try? operation.withOperation { admit($0, responder.unconfirmed.withdraw(waiter)) }) ?? true
     }
 
     /// False when the operation has to come again later.
@@ -103,5 +97,4 @@ extension RequestIntake {
         replica.raft.respondNotLeader(waiter)
         return true
     }
-
 }

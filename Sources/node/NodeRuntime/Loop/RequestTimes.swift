@@ -8,12 +8,12 @@ import ShardCore
 import SystemdSupport
 
 /// A request that was answered in this turn.
-struct AnsweredRequest {
+struct CompletedRequest {
     var waiter: Waiter
     var result: RequestResult
 
     /// Whether metrics count both requests alike, as they do most requests of one frame.
-    func isLike(_ other: AnsweredRequest) -> Bool {
+    func isLike(_ other: CompletedRequest) -> Bool {
         waiter.received == other.waiter.received && waiter.kind == other.waiter.kind
             && result == other.result
     }
@@ -44,11 +44,11 @@ struct RequestTimes {
 
     var slowBound: SlowBound
     private var latency = ForegroundLatency()
-    private(set) var answered: [AnsweredRequest] = []
+    private(set) var answered: [CompletedRequest] = []
     /// The runs of consecutive entries of `answered` that metrics count alike.
     private(set) var runs: [Range<Int>] = []
     /// The arrival times (`Waiter.received`) of the quorum requests that got their response in this turn.
-    private var rangesAnswered: [UInt32] = []
+    private var completedQuorumRequests: [UInt32] = []
     /// The stages of slow writes, from applying to the end of the turn.
     private var stages: [(waiter: Waiter, stages: WriteStages)] = []
     /// When the last turn ended, and how long the loop had been busy by then.
@@ -80,14 +80,16 @@ struct RequestTimes {
     }
 
     mutating func record(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
-        let request = AnsweredRequest(waiter: waiter, result: result)
+        let request = CompletedRequest(waiter: waiter, result: result)
         let first =
             answered.last?.isLike(request) == true ? runs.removeLast().lowerBound : answered.count
         for _ in 0..<count { answered.append(request) }
         runs.append(first..<answered.count)
     }
 
-    mutating func recordRange(cameAt received: UInt32) { rangesAnswered.append(received) }
+    mutating func recordRange(receivedAt received: UInt32) {
+        completedQuorumRequests.append(received)
+    }
 
     /// Records the end of a turn, just before its responses are sent.
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
@@ -98,13 +100,15 @@ struct RequestTimes {
             latency.add(microseconds: took, count: run.count)
             slowestMicroseconds = max(slowestMicroseconds, took)
         }
-        for received in rangesAnswered { latency.add(microseconds: now.microseconds &- received) }
+        for received in completedQuorumRequests {
+            latency.add(microseconds: now.microseconds &- received)
+        }
     }
 
     mutating func forgetTurn() {
         answered.removeAll(keepingCapacity: true)
         runs.removeAll(keepingCapacity: true)
-        rangesAnswered.removeAll(keepingCapacity: true)
+        completedQuorumRequests.removeAll(keepingCapacity: true)
         stages.removeAll(keepingCapacity: true)
     }
 

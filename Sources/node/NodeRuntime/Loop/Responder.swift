@@ -130,7 +130,7 @@ final class Responder {
         context.times.forgetTurn()
     }
 
-    private func logSlow(_ request: AnsweredRequest, took: Nanoseconds) {
+    private func logSlow(_ request: CompletedRequest, took: Nanoseconds) {
         context.metrics.countSlow(request.waiter.kind)
         func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
             LogField("\(name)_ms", duration.count / 1_000_000)

@@ -1,11 +1,8 @@
 // Node addresses, persisted for use while no controller is available.
 
 import KVBase
-import ReplicatedLog
 import ShardCore
 import Synchronization
-import SystemdSupport
-import Threads
 
 /// What a node keeps of the cluster map for times without a controller: where its peers are, and what
 /// the tables are called, so that the map can be rebuilt from the nodes alone.
@@ -60,38 +57,6 @@ final class PendingAddressBook: Sendable {
         newest.withLock { waiting in
             defer { waiting = nil }
             return waiting
-        }
-    }
-}
-
-extension NodeServer {
-    private var addressBookPath: String { "\(disks[0].path)/peers" }
-
-    /// Peers must be reachable when no controller is. The book only helps: the controllers send it again.
-    func readAddressBook() {
-        do throws(DatabaseError) {
-            let bytes = try DurableFile.read(addressBookPath, bytesMax: AddressBook.bytesMax)
-            guard let bytes else { return }
-            let book = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
-                try AddressBook(from: &reader)
-            }
-            context.cluster.take(book)
-            updatePeers(book.nodes)
-        } catch {
-            log.warning(
-                "cannot read the saved peer addresses",
-                [LogField("path", addressBookPath), LogField("reason", error.message)])
-        }
-    }
-
-    func writeAddressBook() {
-        guard unwrittenBook.put(context.cluster.book) else { return }
-        let (unwritten, path) = (unwrittenBook, addressBookPath)
-        disks[0].worker.submit {
-            guard let book = unwritten.take() else { return }
-            var writer = ByteWriter()
-            book.encode(into: &writer)
-            try? DurableFile.replace(path, with: writer.bytes, bytesMax: AddressBook.bytesMax)
         }
     }
 }

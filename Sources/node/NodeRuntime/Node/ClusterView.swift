@@ -27,7 +27,7 @@ struct ClusterView {
     /// The nodes of the address book.
     var nodes: [Node] { map.revision == .none ? keptBook.nodes : Array(map.nodes.elements) }
 
-    mutating func take(_ book: AddressBook) { keptBook = book }
+    mutating func restore(_ book: AddressBook) { keptBook = book }
 
     /// Whether the id and the name may belong to the same node, going by the known nodes.
     func isNode(_ id: NodeID, named name: String) -> Bool {

@@ -17,7 +17,7 @@ extension NodeServer {
     /// How long a stopping node waits for logged requests to complete. Routers do not wait longer than this.
     private static let responseTime = Nanoseconds.seconds(6)
     /// How long routers get to read the last frames.
-    private static let farewellTime = Nanoseconds.milliseconds(500)
+    private static let lingerTime = Nanoseconds.milliseconds(500)
 
     /// Hands leaderships over, answers what is logged, says goodbye, and ends the loop.
     func stop() {
@@ -35,14 +35,14 @@ extension NodeServer {
             // One that has just started may take a moment to follow closely.
             let handable = leading.filter { $0.hasSuccessor(at: now) }
             handOver(handable)
-            publishStatus()
+            reporter.publishStatus()
             context.refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
             let isAnswered = !replicas.elements.contains(where: \.writes.requests.hasLogged)
             guard context.refusesRequests && isAnswered || now - began >= Self.responseTime else {
                 return
             }
             timer?.cancel()
-            sayGoodbye()
+            closeSessions()
         }
     }
 
@@ -55,8 +55,8 @@ extension NodeServer {
     }
 
     /// Answers the remaining requests, tells routers that nothing more happens here, and ends the loop.
-    private func sayGoodbye() {
-        reportTelemetry(isLast: true)
+    private func closeSessions() {
+        reporter.reportTelemetry(isLast: true)
         // First: they need not hear of replicas that end.
         controllers.close()
         let reason = DatabaseError.nodeStops
@@ -66,9 +66,9 @@ extension NodeServer {
             if session.connection.peer?.role == .router {
                 session.connection.send(.finished) { _ in }
             }
-            session.connection.close(reason, linger: Self.farewellTime)
+            session.connection.close(reason, linger: Self.lingerTime)
         }
-        let deadline = now + Self.farewellTime
+        let deadline = now + Self.lingerTime
         loop.schedule(after: .zero, repeating: .milliseconds(5)) { [unowned self] in
             guard sessions.count == 0 || now >= deadline else { return }
             context.peers.close()
@@ -82,7 +82,7 @@ extension NodeServer {
         for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
         for replica in replicas.elements { replica.snapshots.end() }
         backup.close()
-        archiveReads.close()
+        services.archiveReads.close()
         maintenance.digests.close()
         context.jobs.close()
         vitals.close()

@@ -29,27 +29,19 @@ final class NodeServer: LoopService {
     let context: NodeContext
     let status: NodeStatus
     let observer: (any NodeObserver)?
-    let incarnation = Host.randomSeed()
+    private let incarnation = Host.randomSeed()
     let vitals: any VitalsSource
     /// The disks that could be opened.
     let disks: [Disk]
-    let lostDisks: [LostDisk]
     let keyring: Keyring
     let telemetry: TelemetryReporter
-    let unwrittenBook = PendingAddressBook()
-    /// Receives the results of writing the format version to the disks. `start` creates it.
-    private(set) var marks: Mailbox<Result<DiskFormatVersions, DatabaseError>>?
 
     let replicas = GroupReplicas()
-    private(set) lazy var lifecycle = ReplicaLifecycle(
-        context, replicas: replicas, disks: disks, changes: changes, garbage: maintenance.garbage,
-        backup: backup, controllers: controllers, observer: observer
-    ) { [unowned self] disk, store, restored in
-        GroupReplica(store, on: disk, restored: restored, services)
-    }
-    private(set) lazy var commands = CommandRunner(services, lifecycle: lifecycle, quorum: quorum)
-    private let services: ReplicaServices
-    let diskSupervisor: DiskSupervisor
+    let services: ReplicaServices
+    let reporter: NodeReporter
+    private let lifecycle: ReplicaLifecycle
+    private let member: ClusterMember
+    private let diskSupervisor: DiskSupervisor
     /// The batch buffer, which is lent to the store of one replica at a time.
     private let changes = EngineChanges()
 
@@ -64,20 +56,15 @@ final class NodeServer: LoopService {
     let controllers: ControllerLinks
     let costs: RequestCosts
     let loadReporter: LoadReporter
-    var usage: UsageReporter
 
     let maintenance: Maintenance
     let backup: BackupAgent
-    let archiveReads: ArchiveReads
-    let transfers: Transfers
     let shardReads: ShardReadServer
     let strainExchange: StrainExchange
 
     var loop: EventLoop { context.loop }
-    var log: ComponentLog { context.log }
     var metrics: NodeMetrics { context.metrics }
     var now: Instant { context.now }
-    var formatVersion: FormatVersion { context.formatVersion }
 
     /// Opens disks and recovers replicas; blocking. `progress` gets sentences for the status line.
     init(
@@ -91,7 +78,7 @@ final class NodeServer: LoopService {
         observer = environment.observer
         vitals = environment.vitals
         let load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
-        usage = UsageReporter(now: loop.now)
+        let usage = UsageReporter(now: loop.now)
         self.status = status
         let readers = Helpers(
             name: "read", countMax: settings.readThreads - 1, processors: environment.processors)
@@ -113,7 +100,6 @@ final class NodeServer: LoopService {
                 scrubBytesPerSecond: settings.scrubBytesPerSecond,
                 grantBytesMax: limits.grantBytesMax, metrics: metrics)
         }
-        lostDisks = opening.lost
         var hook: () -> Void = {}
         loop.onTurnEnd { hook() }
         let transport = RPCTransport(loop: loop)
@@ -130,8 +116,8 @@ final class NodeServer: LoopService {
         backup = BackupAgent(
             context, replicas: replicas, disks: disks, changes: changes,
             memoryBytes: environment.memoryBytes)
-        archiveReads = ArchiveReads(context, replicas: replicas)
-        transfers = Transfers(context, replicas: replicas) { [replicas] in
+        let archiveReads = ArchiveReads(context, replicas: replicas)
+        let transfers = Transfers(context, replicas: replicas) { [replicas] in
             replicas[$0]?.endpoint($1)
         }
         shardReads = ShardReadServer(context, replicas: replicas)
@@ -161,6 +147,18 @@ final class NodeServer: LoopService {
             diskSupervisor: diskSupervisor, maintenance: maintenance, backup: backup,
             archiveReads: archiveReads, transfers: transfers, shardReads: shardReads,
             scripts: SharedLuaEngine(), observer: observer)
+        lifecycle = ReplicaLifecycle(
+            context, replicas: replicas, disks: disks, changes: changes,
+            garbage: maintenance.garbage,
+            backup: backup, controllers: controllers, observer: observer
+        ) { [services] disk, store, restored in
+            GroupReplica(store, on: disk, restored: restored, services)
+        }
+        reporter = NodeReporter(
+            services, quorum: quorum, loadReporter: loadReporter, keyring: keyring,
+            telemetry: telemetry,
+            status: status, lostDisks: opening.lost, usage: usage, incarnation: incarnation)
+        member = ClusterMember(services, lifecycle: lifecycle, quorum: quorum, reporter: reporter)
         hook = { [unowned self] in endTurn() }
 
         for disk in disks {
@@ -171,7 +169,7 @@ final class NodeServer: LoopService {
                 if let replica = replicas[group], replica.id == id { replica.didPersist(ticket) }
             }
         }
-        for lost in lostDisks {
+        for lost in opening.lost {
             log.error(
                 "disk failed: continuing with the remaining disks",
                 [LogField("path", lost.path), LogField("reason", lost.error.message)],
@@ -187,7 +185,7 @@ final class NodeServer: LoopService {
         context.peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in
             roundTrip.observe($0.duration)
         }
-        readAddressBook()
+        member.readAddressBook()
     }
 
     func start() throws(DatabaseError) {
@@ -195,13 +193,11 @@ final class NodeServer: LoopService {
         try vitals.start()
         // This follows the transport's hook, so that a turn's time includes sending.
         loop.onTurnEnd { [unowned self] in costs.endTurn() }
-        marks = loop.makeMailbox(capacity: 1) { [unowned self] results in
-            for result in results { didMark(result) }
-        }
+        member.start()
         let handlers = InboundConnection.Handlers(
             services: services, quorum: quorum, hub: hub, strainExchange: strainExchange,
             keyring: keyring,
-            sendInventory: { [unowned self] in sendHoldings(to: $0) },
+            sendInventory: { [member, keyring] in member.sendInventory(to: $0, keyring: keyring) },
             didClose: { [unowned self] closed in inbound.removeAll { $0 === closed } })
         server = try RPCServer(
             transport: context.transport, address: context.settings.rpcAddress,
@@ -211,6 +207,7 @@ final class NodeServer: LoopService {
                 inbound.append(connection)
                 return connection
             })
+        member.listenAddress = server?.localAddress
         keyring.start { [addresses = context.settings.controllers] in addresses }
         keyring.whenReady { [unowned self] in
             guard !context.isStopping else { return }
@@ -218,37 +215,33 @@ final class NodeServer: LoopService {
                 context.settings.controllers.map {
                     ControllerLink(
                         to: $0, context, keyring: keyring, telemetry: telemetry,
-                        sizes: maintenance.sizes, delegate: self)
+                        sizes: maintenance.sizes, delegate: member)
                 })
         }
         // What recovery found to be amended in the log goes there first.
         for replica in replicas.elements { replica.step(.restarted) }
         for disk in disks { disk.spills.start(on: disk, of: replicas, loop: loop) }
-        publishStatus()
+        reporter.publishStatus()
         services.ticker.start { [unowned self] in tick() }
-        loop.schedule(after: Self.heartbeatInterval, repeating: Self.heartbeatInterval) {
-            [unowned self] in context.reportSoon()
+        every(Self.heartbeatInterval) { $0.context.reportSoon() }
+        every(Self.reminderInterval) {
+            $0.services.leaderNotices.remindRouters()
+            $0.hub.checkLeadership()
         }
-        loop.schedule(after: Self.reminderInterval, repeating: Self.reminderInterval) {
-            [unowned self] in
-            services.leaderNotices.remindRouters()
-            hub.checkLeadership()
+        every(LatencyWindow.slice) { $0.strainExchange.advance() }
+        every(TelemetryReport.interval, first: TelemetryReporter.firstReportDelay) {
+            $0.reporter.reportTelemetry()
         }
-        loop.schedule(after: LatencyWindow.slice, repeating: LatencyWindow.slice) {
-            [unowned self] in strainExchange.advance()
-        }
-        loop.schedule(
-            after: TelemetryReporter.firstReportDelay, repeating: TelemetryReport.interval
-        ) {
-            [unowned self] in reportTelemetry()
-        }
-        loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
-            everySecond()
-        }
+        every(.seconds(1)) { $0.everySecond() }
         if context.settings.dataBackup != nil {
-            loop.schedule(
-                after: ChangeCapture.tickInterval, repeating: ChangeCapture.tickInterval
-            ) { [unowned self] in backup.capture?.tick() }
+            every(ChangeCapture.tickInterval) { $0.backup.capture?.tick() }
+        }
+    }
+
+    private func every(
+        _ interval: Nanoseconds, first: Nanoseconds? = nil, _ body: @escaping (NodeServer) -> Void
+    ) {
+        loop.schedule(after: first ?? interval, repeating: interval) { [unowned self] in body(self)
         }
     }
 
@@ -315,15 +308,17 @@ final class NodeServer: LoopService {
         }
         maintenance.scanShards()
         loadReporter.measure(canReport: controllers.canReport)
-        ping()
-        transfers.closeSilentLinks()
+        // Pings travel beside the data path, one to each peer, however many groups there are.
+        context.peers.ping()
+        controllers.ping(clockOffset: context.clockOffset.value(at: now))
+        services.transfers.closeSilentLinks()
         maintenance.scrubs.tick()
-        markDisks()
+        member.markDisks()
         backup.reportProgress()
-        archiveReads.releaseIdleReaders()
+        services.archiveReads.releaseIdleReaders()
         quorum.restores.tick()
         backup.copyPages()
-        publishStatus()
+        reporter.publishStatus()
     }
 
     private func peerLost(_ peer: NodeID, _ reason: DatabaseError?) {

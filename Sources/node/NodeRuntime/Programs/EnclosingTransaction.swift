@@ -75,10 +75,8 @@ struct EnclosingTransaction {
     private static func decode<Value>(
         _ bytes: Bytes, _ body: (ClientOperation, Transaction) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
-        try bytes.withRawBytes { (bytes) throws(DatabaseError) in
-            var reader = ByteReader(bytes)
-            let operation = try ClientOperation(from: &reader)
-            reader = ByteReader(operation.value)
+        try bytes.withOperation { (operation) throws(DatabaseError) in
+            var reader = ByteReader(operation.value)
             return try body(operation, Transaction(from: &reader))
         }
     }

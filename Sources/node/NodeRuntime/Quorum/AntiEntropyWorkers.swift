@@ -90,7 +90,7 @@ final class AntiEntropyWorkers {
         }
     }
 
-    // MARK: Who keeps what
+    // MARK: Assignments
 
     func isAssigned(_ shard: ShardID) -> Bool { kept[shard] != nil }
 
@@ -214,7 +214,7 @@ final class AntiEntropyWorkers {
         }
     }
 
-    // MARK: Pace
+    // MARK: Rate limit
 
     private func charge(_ content: QuorumRequest.Content, to shard: ShardID) {
         guard let bytes = content.copiedBytes else { return }
@@ -274,14 +274,13 @@ final class AntiEntropyWorkers {
 
     /// Where a replica of the shard is. Those of another group may have it too while it moves.
     private func node(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
-        func place(in group: Group) -> NodeID? {
+        func host(in group: Group) -> NodeID? {
             group.placements.first { $0.replica == replica }?.node
         }
-        return context.cluster.map.groups[held.shard.group].flatMap(place)
-            ?? context.cluster.map.groups.elements.lazy.filter { !$0.isRaftGroup }.compactMap(place)
+        return context.cluster.map.groups[held.shard.group].flatMap(host)
+            ?? context.cluster.map.groups.elements.lazy.filter { !$0.isRaftGroup }.compactMap(host)
             .first
     }
-
 }
 
 extension QuorumRequest.Content {

@@ -76,7 +76,7 @@ final class QuorumService {
         do throws(DatabaseError) {
             guard request.content.mayChange else {
                 context.metrics.rangeReads.increment()
-                if let content = try replica.store.response(request) {
+                if let content = try replica.store.respond(to: request) {
                     respond(requester, request.number, epoch, content)
                 } else {
                     count(request, in: replica, for: requester)
@@ -270,14 +270,16 @@ final class QuorumService {
             content: content)
         switch requester {
         case .router(let waiter):
-            context.times.recordRange(cameAt: waiter.received)
+            context.times.recordRange(receivedAt: waiter.received)
             sessions.session(of: waiter)?.respond(as: .quorumAnswers) { response.encode(into: &$0) }
         case .node(let node):
             context.peers.send(.quorumAnswers, to: node) { response.encode(into: &$0) }
         case .local:
-            // Who asks is still at it.
+            // The requester is still running, so it gets the response in the next turn.
             if ownResponses.isEmpty {
-                context.loop.schedule(after: .zero) { [unowned self] in takeOwnResponses() }
+                context.loop.schedule(after: .zero) { [unowned self] in
+                    for response in exchange(&ownResponses, with: []) { receive(response) }
+                }
             }
             ownResponses.append(response)
         }
@@ -285,12 +287,6 @@ final class QuorumService {
 
     private func removeWaiting(_ waiter: Waiter) -> (requester: RangeRequester, number: UInt64)? {
         waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
-    }
-
-    private func takeOwnResponses() {
-        let responses = ownResponses
-        ownResponses = []
-        for response in responses { receive(response) }
     }
 
     /// Handles the response to a request of this node.

@@ -199,7 +199,7 @@ extension ReplicaStore {
     // MARK: Answers that change nothing
 
     /// Responds to a read from the applied state, which is durable. Returns nil if its sums must be counted from the records.
-    func response(_ request: QuorumRequest) throws(DatabaseError) -> QuorumReply.Content? {
+    func respond(to request: QuorumRequest) throws(DatabaseError) -> QuorumReply.Content? {
         guard let held = ranges?[request.shard], held.isMember, held.core.epoch == request.epoch
         else { return .key(.notTaken) }
         switch request.content {

@@ -14,8 +14,8 @@ struct Backlog {
     /// The total size of the payloads of all entries that were applied.
     private(set) var appliedBytes = 0
     /// When the first and the last of `entries` came.
-    private(set) var firstCame = Instant.origin
-    private(set) var lastCame = Instant.origin
+    private(set) var firstArrival = Instant.origin
+    private(set) var lastArrival = Instant.origin
     /// Whether the remaining entries wait for another turn.
     private(set) var isPostponed = false
     private var replay = Replay.toCome
@@ -28,8 +28,8 @@ struct Backlog {
     var isDue: Bool { !entries.isEmpty && !isPostponed }
 
     mutating func append(_ committed: [LogEntry], at now: Instant) {
-        lastCame = now
-        if entries.isEmpty { firstCame = now }
+        lastArrival = now
+        if entries.isEmpty { firstArrival = now }
         entries.append(contentsOf: committed)
         byteCount += Self.byteCount(of: committed[...])
     }

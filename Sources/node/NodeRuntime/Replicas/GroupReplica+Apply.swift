@@ -51,7 +51,7 @@ extension GroupReplica {
         store.begin()
         changes.recordsChanges = services.backup.capture != nil || services.observer != nil
         changes.allowsHandovers = context.allowsHandovers
-        if writes.isAwaited { context.metrics.applyWait.observe(began - raft.backlog.firstCame) }
+        if writes.isAwaited { context.metrics.applyWait.observe(began - raft.backlog.firstArrival) }
         var count = 0
         do throws(DatabaseError) {
             try applier.applyEntries(

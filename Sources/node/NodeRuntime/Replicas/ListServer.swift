@@ -97,10 +97,8 @@ final class ListServer {
             overlays[part.request.from] = part.response
         }
         do throws(DatabaseError) {
-            try page.operation.withRawBytes { (bytes) throws(DatabaseError) in
-                var reader = ByteReader(bytes)
-                _ = try serveList(
-                    ClientOperation(from: &reader), overlays: overlays, waiter: page.waiter)
+            try page.operation.withOperation { (operation) throws(DatabaseError) in
+                _ = try serveList(operation, overlays: overlays, waiter: page.waiter)
             }
         } catch {
             raft.refuse(page.waiter, error)

@@ -119,9 +119,7 @@ final class RecordReader {
     /// `sequencer` is the first one of the current entry.
     func serve(_ read: RequestQueue.Read, _ sequencer: Sequencer) throws(DatabaseError) {
         do throws(DatabaseError) {
-            try read.operation.withRawBytes { (bytes) throws(DatabaseError) in
-                var reader = ByteReader(bytes)
-                let operation = try ClientOperation(from: &reader)
+            try read.operation.withOperation { (operation) throws(DatabaseError) in
                 guard operation.code != .lookMany else {
                     return try serveMany(operation, read.waiter, sequencer)
                 }
@@ -172,7 +170,7 @@ final class RecordReader {
             let before = responses.count
             try read(look, at: time, into: &responses)
             guard responses.count <= Limits.atomicBytesMax else {
-                throw ReplicaStore.answersAreTooLarge
+                throw ReplicaStore.responsesAreTooLarge
             }
             guard sessions[waiter]?.isBusy(for: responses.count) != true else { return false }
             guard context.now <= end else { throw Self.needsLog }
@@ -208,7 +206,7 @@ final class RecordReader {
         for look in looks {
             try store.read(look, sequencer) { responses.writeReply(to: look, $0, $1) }
             guard responses.count <= Limits.atomicBytesMax else {
-                throw ReplicaStore.answersAreTooLarge
+                throw ReplicaStore.responsesAreTooLarge
             }
         }
         respond(to: waiter, with: responses)

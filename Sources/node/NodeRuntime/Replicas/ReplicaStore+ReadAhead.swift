@@ -33,10 +33,10 @@ extension ReplicaStore {
                 key.withUnsafeBytes { wanted.add($0) }
             }
         case .write(let operation):
-            let onlyTells =
+            let onlyReports =
                 (operation.code == .put || operation.code == .delete)
                 && !operation.flags.contains(.conditional)
-            guard operation.dependsOnPrevious, isAwaited || !onlyTells else { return }
+            guard operation.dependsOnPrevious, isAwaited || !onlyReports else { return }
             addKey(of: operation, to: &wanted)
         case .range(let step):
             guard case .request(let content) = step.action else { return }

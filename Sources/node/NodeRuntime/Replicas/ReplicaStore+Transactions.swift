@@ -12,7 +12,7 @@ extension ReplicaStore {
         .tooLarge,
         "transaction too large: the transaction would read and write more than \(transactionWorkMax) bytes"
     )
-    static let answersAreTooLarge = DatabaseError(
+    static let responsesAreTooLarge = DatabaseError(
         .tooLarge,
         "transaction too large: the responses to the transaction would have more than"
             + " \(Limits.atomicBytesMax) bytes")
@@ -92,12 +92,12 @@ extension ReplicaStore {
                 return error
             }
             guard changes.workBytes <= end else { return Self.transactionIsTooLarge }
-            guard responses.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
+            guard responses.count <= Limits.atomicBytesMax else { return Self.responsesAreTooLarge }
         }
         guard let result = transaction.result else { return nil }
         TransactionResponse(found: false, sequencer: sequencer, payload: result.value)
             .encode(into: &responses)
-        guard responses.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
+        guard responses.count <= Limits.atomicBytesMax else { return Self.responsesAreTooLarge }
         for effect in transaction.effects { try apply(effect, sequencer, nil) }
         return nil
     }

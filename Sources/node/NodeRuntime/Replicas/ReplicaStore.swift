@@ -225,6 +225,18 @@ extension StorageKey {
     }
 }
 
+extension Bytes {
+    /// Lends `body` the operation that these bytes encode. Throws if they are malformed.
+    func withOperation<Result>(_ body: (ClientOperation) throws(DatabaseError) -> Result)
+        throws(DatabaseError) -> Result
+    {
+        try withRawBytes { (bytes) throws(DatabaseError) in
+            var reader = ByteReader(bytes)
+            return try body(ClientOperation(from: &reader))
+        }
+    }
+}
+
 extension ByteWriter {
     mutating func write(ranges: [KeyRange]) {
         write(list: ranges) { writer, range in writer.write(range) }

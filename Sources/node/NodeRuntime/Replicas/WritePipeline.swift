@@ -397,7 +397,7 @@ final class WritePipeline {
         let applied = settlement.applied
         store.changes.proposed = applied?.proposed ?? .origin
         if let applied {
-            context.metrics.commitDuration.observe(raft.backlog.lastCame - applied.proposed)
+            context.metrics.commitDuration.observe(raft.backlog.lastArrival - applied.proposed)
             context.metrics.proposalsCommitted.increment()
             for waiter in applied.marks { responder.finishCommand(waiter) }
         }
@@ -412,7 +412,7 @@ final class WritePipeline {
             context.times.keep(
                 WriteStages(
                     group: store.group, proposed: outcome.proposed,
-                    committed: raft.backlog.lastCame,
+                    committed: raft.backlog.lastArrival,
                     applying: applying, applied: applied), of: outcome.waiter)
         }
         clock.observe(store.state.floor)
