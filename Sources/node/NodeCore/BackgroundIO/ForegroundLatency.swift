@@ -19,13 +19,13 @@ public struct LatencyWindow: Sendable {
         counts[newest][Self.bucket(of: microseconds)] &+= UInt32(truncatingIfNeeded: count)
     }
 
-    /// The oldest slice is forgotten.
+    /// Drops the oldest slice and starts a new one.
     public mutating func advance() {
         newest = (newest + 1) % Self.slices
         for bucket in counts[newest].indices { counts[newest][bucket] = 0 }
     }
 
-    /// What 99 of 100 requests did not exceed; nil when there were too few to tell.
+    /// Returns the 99th percentile of the durations, or nil if the window has fewer than `requestsMin`.
     public func percentile99(requestsMin: UInt64) -> Nanoseconds? {
         var sums = [UInt64](repeating: 0, count: Self.bucketCount)
         for slice in counts {
@@ -54,11 +54,11 @@ public struct LatencyWindow: Sendable {
     }
 }
 
-/// The p99 of a node's requests against what it is without a copy.
+/// Compares the p99 latency of a node's requests with its baseline, which is measured while no copy runs.
 public struct ForegroundLatency: Sendable {
     /// A copy may make requests take this long, however fast they are without it.
     public static let allowance = Nanoseconds.milliseconds(10)
-    /// With fewer requests in a second there is no p99 to speak of.
+    /// With fewer requests in a second, the p99 is not meaningful.
     static let requestsMin: UInt64 = 20
 
     private var window = LatencyWindow()
@@ -81,12 +81,12 @@ public struct ForegroundLatency: Sendable {
         baseline = baseline.map { Nanoseconds(($0.count * 7 + current.count) / 8) } ?? current
     }
 
-    /// The p99 that a copy may cause.
+    /// The highest p99 latency that a copy may cause.
     public var bound: Nanoseconds {
         max(Self.allowance, (baseline ?? .zero) * 2)
     }
 
-    /// The present p99 in percent of the bound; 0 when hardly anything is asked for.
+    /// The current p99 in percent of `bound`; 0 when there are too few requests.
     public var strain: UInt32 {
         guard let current else { return 0 }
         // Very fast requests must not look like no clients.

@@ -3,8 +3,9 @@
 import KVBase
 import ShardCore
 
-/// Work is paid for afterwards, by waiting. Each class waits for its own bytes only, so a slow move never delays a repair.
-/// Rates are per second. Limits count bytes, whereas the adaptive rate and its floors count `CopyCost`.
+/// Divides a disk's bandwidth among the classes of background work. Work is paid for afterwards, by waiting, and each class
+/// waits only for its own bytes, so a slow move never delays a repair. Rates are per second. Limits count bytes, whereas the
+/// adaptive rate and its floors count `CopyCost`.
 public struct IOBudget: Sendable {
     /// The highest `copy.rate`, which stands for no limit.
     public static let unlimited: UInt64 = 16 << 30
@@ -19,7 +20,7 @@ public struct IOBudget: Sendable {
     static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
         128 << 20, 16 << 20, 4 << 20
     )
-    /// About 20,000 small records a second.
+    /// This rate removes about 20,000 small expired records a second.
     private static let expiryRateMax: UInt64 = 64 << 20
     /// A class that may go this fast is not reported as throttled.
     private static let fullSpeed: UInt64 = 64 << 20
@@ -58,7 +59,6 @@ public struct IOBudget: Sendable {
         var peerLimit = IOBudget.unlimited
     }
 
-    /// The load of this node.
     public private(set) var load = PeerLoad()
     private var rateLimiter = IORateController()
     private var accounts = IOClass.allCases.map { _ in Account() }
@@ -69,7 +69,7 @@ public struct IOBudget: Sendable {
     private var expiringWrites = SweepWork()
     private let scrubLimit: UInt64
 
-    /// `scrubLimit`: `scrub.rate`.
+    /// `scrubLimit` is the setting `scrub.rate`, in bytes per second.
     public init(scrubLimit: UInt64) { self.scrubLimit = scrubLimit }
 
     private subscript(kind: IOClass) -> Account {
@@ -114,7 +114,7 @@ public struct IOBudget: Sendable {
     /// Called every second with the records with a deadline that the disk's leaders wrote in it.
     public mutating func observe(expiringWrites: SweepWork) { self.expiringWrites = expiringWrites }
 
-    /// Nil before `readyAt`.
+    /// Returns permission for one step of this class, or nil before its `readyAt` time.
     public mutating func grant(_ kind: IOClass, now: Instant) -> IOGrant? {
         guard now >= readyAt(kind) else { return nil }
         let rate = rate(of: kind)
@@ -157,7 +157,7 @@ public struct IOBudget: Sendable {
         max(self[kind].paidAt, self[kind].reservedUntil)
     }
 
-    /// In bytes, for records like those of the class's last step. Above zero.
+    /// The class's current rate in bytes per second, assuming records like those of its last step. It is above zero.
     public func rate(of kind: IOClass) -> UInt64 {
         let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
         // A share of the pace would keep the scrub of a large disk from ending within its period.
@@ -180,7 +180,7 @@ public struct IOBudget: Sendable {
     /// The adaptive rate is limited for clients, here or at the other end of a copy.
     public var yieldsToClients: Bool { rateLimiter.rate < Self.unrestricted }
 
-    /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
+    /// Whether client latency or a higher class limits this class. A copy that leaves its rate unused is not throttled.
     public func isThrottled(_ kind: IOClass) -> Bool {
         let rate = rate(of: kind)
         return self[kind].used.rate >= rate / 4

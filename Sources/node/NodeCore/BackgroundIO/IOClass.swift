@@ -30,13 +30,13 @@ public enum IOClass: Int, CaseIterable, Sendable {
         }
     }
 
-    /// `copy.rate` applies to it.
+    /// Whether the setting `copy.rate` limits this class.
     var obeysCopyRate: Bool { !isRoutine }
 
     /// Part of a node's normal state: it has a fixed cap, and the latency that it causes counts as the baseline.
     var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
 
-    /// How many of its bytes cost about as much as one copied byte.
+    /// How many bytes of this class cost about as much as one copied byte.
     var discount: UInt64 { isRoutine ? 4 : self == .verify ? 2 : 1 }
 }
 
@@ -83,9 +83,9 @@ public struct IOGrant: Hashable, Sendable {
 
 /// What one end of a copy tells the other, so that the rate suits both.
 public struct PeerLoad: Hashable, Sendable {
-    /// `ForegroundLatency.strain` of the node.
+    /// The node's `ForegroundLatency.strain`.
     public let strain: UInt32
-    /// Its `copy.rate`, in bytes per second.
+    /// The node's `copy.rate`, in bytes per second.
     public let limit: UInt64
 
     public init(strain: UInt32 = 0, limit: UInt64 = IOBudget.unlimited) {

@@ -9,7 +9,7 @@ struct IORateController: Sendable {
     static let floor: UInt64 = 4 << 20
     /// Latency that background work does not cause lowers the rate no further than this.
     static let moderate: UInt64 = 16 << 20
-    /// Where a copy starts when there are client requests.
+    /// The initial rate of a copy on a node that has client requests.
     static let cautious: UInt64 = 24 << 20
     /// Background work up to this rate does not show in client latency.
     static let negligible: UInt64 = 2 << 20
@@ -21,7 +21,7 @@ struct IORateController: Sendable {
     private static let exemptionLength = 20
 
     private(set) var rate = IOBudget.unlimited
-    /// Since the last adjustment.
+    /// The highest strain since the last adjustment.
     private var worstStrain: UInt32 = 0
     /// Consecutive adjustments at which work ran near the floor.
     private var slowAdjustments = 0
@@ -31,7 +31,7 @@ struct IORateController: Sendable {
     /// The next adjustment will not lower or hold the rate, unless a higher strain is observed first.
     var hasHeadroom: Bool { worstStrain <= Self.steadyStrain }
 
-    /// `strain`: `ForegroundLatency.strain` of a node that is involved.
+    /// Records the `ForegroundLatency.strain` of a node that takes part in the work.
     mutating func observe(strain: UInt32) {
         worstStrain = max(worstStrain, strain)
         if strain > 0, rate == IOBudget.unlimited { rate = Self.cautious }

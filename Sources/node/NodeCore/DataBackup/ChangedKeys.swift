@@ -8,7 +8,7 @@ import ValueCore
 
 /// Every key that may have changed. The caller reads its present value from the store.
 public struct ChangedKeys: Sendable {
-    /// Routed, by the shard that has them behind the entries.
+    /// The routed keys, by the shard that holds them after the entries.
     public private(set) var keys: [ShardID: Set<Bytes>] = [:]
     /// Shards into which inline hashes may have grown: all their records may be new.
     public private(set) var grown: Set<ShardID> = []
@@ -16,11 +16,11 @@ public struct ChangedKeys: Sendable {
     public private(set) var mark = Sequencer.zero
 
     private let shards: SortedRecords<ShardID, OwnedShard>
-    /// Shards that neighbours took in, and which.
+    /// Maps each shard that was merged away to the neighbour that absorbed it.
     private var heirs: [ShardID: ShardID] = [:]
 
-    /// `shards`: of the group, behind the last of `entries`. Nil when keys came or went with whole shards: what was written
-    /// before is not to be found then.
+    /// `shards` is the group's state after the last entry. Returns nil if whole shards came or went, since their earlier writes
+    /// cannot be found then.
     public init?(
         _ entries: some Collection<LogEntry>, shards: SortedRecords<ShardID, OwnedShard>
     ) {
@@ -94,7 +94,7 @@ public struct ChangedKeys: Sendable {
         }
     }
 
-    /// Nil when the group never had it while the entries were applied.
+    /// Returns the shard that now holds the keys of `id`, or nil if the group never had that shard during the entries.
     private func shard(_ id: ShardID) -> OwnedShard? {
         var id = id
         // A merge that was refused leaves the neighbour where it is. Each step leads to another shard.

@@ -5,8 +5,8 @@ import KVBase
 import ShardCore
 
 extension RangeEvent {
-    /// What a command did that was applied with the entry at `index`; nil when a backup need not know. `before` and
-    /// `after`: the shard that it names, in the group's state.
+    /// Describes a command that was applied at `index`, or returns nil if backups need not know of it. `before` and `after` are
+    /// the states of the shard that it names.
     public init?(
         _ command: LogCommand, before: OwnedShard?, after: OwnedShard?, index: LogIndex,
         sequencer: Sequencer
@@ -38,8 +38,8 @@ extension RangeEvent {
 }
 
 extension OwnedShard {
-    /// What a span tells of a key that some write of its entries names. `record`: what the engine has of the key at the
-    /// span's end, where the shard is as here; `mark`: of the span. Nil: nothing.
+    /// Returns the change that a span of entries reports for a key that one of them writes, if any. `record` is the engine's
+    /// record at the end of the span, and `mark` is the span's highest sequencer.
     public func change(
         inSpan mark: Sequencer, of key: Bytes, _ record: StoredRecord?
     ) -> RecordChange? {
@@ -59,7 +59,7 @@ extension OwnedShard {
 }
 
 extension LogCommand {
-    /// What such an entry did cannot be told from its end: no span reaches over it.
+    /// Whether the command's effect cannot be rebuilt from the engine's later state, so that no span may include it.
     public var endsSpan: Bool {
         switch self {
         case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),
@@ -69,7 +69,7 @@ extension LogCommand {
         }
     }
 
-    /// The shard that it names: of a split and a merge the one that stays.
+    /// The shard that the command names. For a split or a merge, it is the left one.
     public var shardID: ShardID {
         switch self {
         case .createShard(let owned): owned.shard.id

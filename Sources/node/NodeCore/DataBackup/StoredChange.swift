@@ -6,7 +6,7 @@ import QuorumCore
 import ShardCore
 
 extension ChangeList.Change {
-    /// `value`: as the engine has it under `storageKey`, nil when it was deleted. A tombstone says the same.
+    /// `value` is the engine's value for `storageKey`. Nil and a tombstone both mean that the key was deleted.
     public init(
         storageKey: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?, _ sequencer: Sequencer
     ) {
@@ -22,8 +22,8 @@ extension ChangeList.Change {
 }
 
 extension ChangeList {
-    /// The same in the stream of a replica without a leader. Its log orders what comes to a key, whatever sequencers the records
-    /// have: so these are part of what is stored, as tombstones are.
+    /// Appends a change to the backup stream of a quorum replica. Its log, not the sequencers, orders the changes of a key, so
+    /// sequencers and tombstones are stored as part of the value.
     public mutating func append(
         storageKey: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?,
         _ sequencer: Sequencer, inStream stream: GroupID
@@ -39,7 +39,7 @@ extension ChangeList {
 extension HeldRange {
     public var ownership: Ownership { Ownership(placement, policy) }
 
-    /// Its agreed floor as its replica's stream has it. Pages lack the tombstones up to there.
+    /// Encodes the shard's agreed floor as a change in its replica's stream. Pages lack the tombstones up to that floor.
     public func floorChange(at sequencer: Sequencer) -> RecordChange {
         var writer = ByteWriter()
         writer.write(core.agreed)
@@ -51,8 +51,8 @@ extension HeldRange {
 }
 
 extension RecordChange {
-    /// What a restored quorum table gets of a key; nil: no read found it. `held`: of each replica
-    /// the record as its stream has it, and its agreed floor.
+    /// Merges the backed-up copies of a key for a restored quorum table, or returns nil if no read would have found it. `held`
+    /// has each replica's record and agreed floor.
     public init?(
         restoring routedKey: Bytes, of table: TableID, _ conflicts: Conflicts,
         from held: [(record: Bytes?, floor: Sequencer)]

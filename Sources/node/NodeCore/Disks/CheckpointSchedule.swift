@@ -14,10 +14,10 @@ public struct CheckpointSchedule: Sendable {
     /// Checkpoints that follow each other sooner are so frequent that smaller files would cost throughput.
     private static let busyInterval = Nanoseconds.seconds(4)
 
-    /// What the engines ask for.
+    /// How urgently the engines need a checkpoint.
     public enum Demand: Sendable {
         case nothing
-        /// One after the interval, even if nothing was logged.
+        /// A checkpoint is due after the interval, even if nothing was logged.
         case eventually
         case now
     }
@@ -42,8 +42,8 @@ public struct CheckpointSchedule: Sendable {
 
     public mutating func didLog(bytes: Int) { loggedBytes += bytes }
 
-    /// Whether one is to begin. An interval that ends without a reason for one is followed by the next.
-    /// `memtablePercent`: of the size at which a memtable must be written.
+    /// Returns whether a checkpoint should begin now. `memtablePercent` is relative to the size at which a memtable must be
+    /// flushed.
     public mutating func look(
         at now: Instant, loggedBytesMax: Int, memtablePercent: Int = 0, engines: Demand
     ) -> Bool {

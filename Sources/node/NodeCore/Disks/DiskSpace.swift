@@ -20,20 +20,20 @@ public struct DiskSpace: Sendable {
     public static func dropReserveBytes(of total: UInt64) -> UInt64 {
         min(16 << 20, reserveBytes(of: total))
     }
-    /// Below it clients write nothing any more.
+    /// With less free space than this, client writes are refused.
     public static func floor(of total: UInt64) -> UInt64 { min(floorMax, total / 16) }
-    /// Below it nothing comes that can wait: changes for a backup, and tables out of one.
+    /// With less free space than this, work that can wait is paused: spooling backup changes and restoring tables.
     public static func spare(of total: UInt64) -> UInt64 { 2 * floor(of: total) }
 
     public private(set) var isFull = false
     public private(set) var isSpent = false
     /// Not even the writes that precede a drop in the log are accepted.
     public private(set) var isExhausted = false
-    /// As of the last step; nil before the first.
+    /// Whether the reserve file exists, as of the last `Step`; nil before the first.
     private var hasReserve: Bool?
     private var total: UInt64 = 0
     private var free: UInt64 = 0
-    /// Since the last look.
+    /// The bytes logged since free space was last measured.
     private var loggedBytes = 0
     private var loggedBytesMax = Int.max
 
@@ -48,7 +48,7 @@ public struct DiskSpace: Sendable {
         return commit.rawValue - last.index.rawValue <= free / UInt64(entryBytes)
     }
 
-    /// Clients may write more in a second than is left.
+    /// Whether free space must be measured early, because clients can write more in a second than is left.
     public var isLookDue: Bool { loggedBytes >= loggedBytesMax }
 
     /// The most bytes of entries between two checkpoints. Where the reserve is smaller than the engines' own bound, or space is short,
@@ -64,8 +64,8 @@ public struct DiskSpace: Sendable {
     /// Both reserves are made again when there is room.
     public mutating func didGiveUpReserves() { hasReserve = false }
 
-    /// Takes in what a look at the file system showed; returns what is to be done with the reserve. `unflushed`: what
-    /// the engines have yet to write, which counts as used.
+    /// Records a measurement of the file system, and returns what to do with the reserve. `unflushed` is what the engines have
+    /// yet to write, which counts as used.
     public mutating func look(total: UInt64, free: UInt64, unflushed: UInt64 = 0) -> Step? {
         loggedBytes = 0
         guard total > 0 else { return nil }

@@ -2,15 +2,15 @@
 
 import KVBase
 
-/// Fixed bounds are many deadlines' work for a slow disk: it would write only requests that have timed out. So once
-/// clients are about to give up, no more is let in than the disk was seen to write in a second.
+/// Limits the writes that wait for a slow disk's log, which would otherwise write only requests that have timed out. Once
+/// clients are about to give up, it admits no more than the disk was seen to write in a second.
 public struct LogAllowance: Sendable {
-    /// Just below the routers' default deadline.
+    /// A log write that takes this long turns the limit on. It is just below the routers' default deadline.
     private static let lateAfter = Nanoseconds.seconds(4)
     private static let promptWithin = Nanoseconds.milliseconds(250)
-    /// The limit ends so long after the last write that was not prompt.
+    /// The limit ends this long after the last slow write.
     private static let kept = Nanoseconds.seconds(10)
-    /// The time of a smaller write tells of the sync, not of bytes.
+    /// A smaller write is not used to measure throughput, because the sync dominates its time.
     private static let sampleBytesMin = 256 << 10
     private static let limitMin = 1 << 20
 
@@ -23,14 +23,14 @@ public struct LogAllowance: Sendable {
 
     public init() {}
 
-    /// `unstaged`: bytes that were let in already, and are on their way to the log.
+    /// Whether no further write may be admitted. `unstaged` counts bytes that are admitted but not yet in the log.
     public func isUsedUp(unstaged: Int, at now: @autoclosure () -> Instant) -> Bool {
         stagedBytes - writtenBytes + unstaged >= limit && now() < limitedUntil
     }
 
     public mutating func didStage(bytes: Int) { stagedBytes += bytes }
 
-    /// One write has made entries durable, up to where `stagedBytes` was `end`. The first of them was `submitted` then.
+    /// Records that the log is durable up to the `stagedBytes` value `end`. The oldest of those entries was `submitted` then.
     public mutating func didWrite(upTo end: Int, submitted: Instant, at now: Instant) {
         let (bytes, took) = (end - writtenBytes, now - max(submitted, writtenAt))
         (writtenBytes, writtenAt) = (end, now)

@@ -3,18 +3,17 @@
 import KVBase
 import ShardCore
 
-/// Ranges are gathered and given back in rounds, one round at a time: a round costs about the same
-/// for one shard of a table as for thousands, since it rewrites whatever shares files with them.
+/// Schedules the reclamation of the disk space of deleted ranges. They are batched in rounds, one at a time, because a round
+/// costs about the same for one shard as for thousands: it rewrites all files that they touch.
 public struct Reclaims: Sendable {
     public typealias Work = [EngineKind: [KeyRange]]
 
-    /// A pause is so many times as long as the round before it, so that tables which come and go do not keep the disk
-    /// busy.
+    /// The pause after a round is this many times the round's duration, so that short-lived tables do not keep the disk busy.
     private static let pauseFactor: UInt64 = 9
     private static let pauseMax = Nanoseconds.seconds(60)
 
     private var waiting: Work = [:]
-    /// Some of them have been in no round yet.
+    /// Whether some waiting range has not been part of any round yet.
     private var hasUntried = false
     private var round: (work: Work, began: Instant, lacksRoom: Bool, isHandedOver: Bool)?
     private var pauseEnd = Instant.origin
@@ -49,7 +48,7 @@ public struct Reclaims: Sendable {
         return round?.work
     }
 
-    /// The round is a thread's now, which finishes it also when the node stops.
+    /// Records that a thread has taken the round, and will finish it even if the node stops.
     public mutating func handOver() { round?.isHandedOver = true }
 
     /// The ranges of engines that `failed` wait again.
@@ -76,7 +75,7 @@ public struct Reclaims: Sendable {
         (waiting[engine, default: []] + (round?.work[engine] ?? [])).contains(where: range.overlaps)
     }
 
-    /// What no thread has been given.
+    /// The ranges that no thread has taken yet.
     public var left: Work {
         guard let round, !round.isHandedOver else { return waiting }
         return waiting.merging(round.work, uniquingKeysWith: +)

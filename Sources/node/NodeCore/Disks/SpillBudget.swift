@@ -2,7 +2,7 @@
 
 /// Spilled entries only save a snapshot, so they never take space that anything else may need.
 public struct SpillBudget: Sendable {
-    /// Even a small group may keep so much.
+    /// Even a small group may spill this many bytes.
     public static let groupBytesMin = 1 << 30
 
     /// What all groups together may add. Negative if they keep too much.

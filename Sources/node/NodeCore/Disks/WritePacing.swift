@@ -20,31 +20,31 @@ public struct WritePace: Hashable, Sendable {
 public struct WritePacing: Sendable {
     /// The state of the disk and its engines.
     public struct Conditions: Sendable {
-        /// Clients send requests to this node, or to the other end of one of its copies.
+        /// Whether clients send requests to this node, or to the other end of one of its copies.
         public var hasRequests = false
         /// A percentage of the memory at which the engine stops applying.
         public var lsmMemtablePercent = 0
         public var treeMemtablePercent = 0
-        /// Applied to the B+ tree since it was opened.
+        /// The number of changes applied to the B+ tree since it was opened.
         public var treeChanges: UInt64 = 0
         /// Identifies the B+ tree's oldest open view.
         public var oldestTreeView: UInt64?
         public var levelZeroFiles = 0
         public var compactionPendingBytes: UInt64 = 0
         public var freeBytes: UInt64 = 0
-        /// 0 if unknown.
+        /// The size of the file system, or 0 if it is unknown.
         public var totalBytes: UInt64 = 0
 
         public init() {}
     }
 
-    /// Nil is full speed.
+    /// The write pace of each kind of writer. Nil is full speed.
     public struct Paces: Hashable, Sendable {
-        /// Checkpoints and slices of the LSM engine.
+        /// The pace of checkpoints and slices of the LSM engine.
         public var tableFiles: WritePace?
-        /// Also the deletion of table files.
+        /// The pace of compactions and of deleting table files.
         public var compactions: WritePace?
-        /// Checkpoints and slices of the B+ tree.
+        /// The pace of checkpoints and slices of the B+ tree.
         public var tree: WritePace?
 
         public init() {}
@@ -71,11 +71,11 @@ public struct WritePacing: Sendable {
         var treeChanges = 0
     }
 
-    /// The last decision.
+    /// The result of the last call of `decide`.
     public private(set) var paces = Paces()
     private var windowStart: (time: Instant, treeChanges: UInt64)?
     private var inWindow = Load()
-    /// In the last complete window.
+    /// The load in the last complete window.
     private var perSecond = Load()
     /// When each checkpoint with a waiting caller was requested, oldest first.
     private var awaited: [Instant] = []
@@ -93,7 +93,7 @@ public struct WritePacing: Sendable {
     /// Checkpoints end in the order of their requests.
     public mutating func endAwaitedCheckpoint() { awaited.removeFirst() }
 
-    /// To be called several times a second.
+    /// Computes the paces for the current conditions. Call it several times a second.
     public mutating func decide(_ conditions: Conditions, now: Instant) -> Paces {
         measureLoad(treeChanges: conditions.treeChanges, now: now)
         if conditions.oldestTreeView == nil || conditions.oldestTreeView != oldestTreeView.id {

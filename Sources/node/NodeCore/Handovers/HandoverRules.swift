@@ -117,7 +117,7 @@ public struct HandoverWait: Sendable {
         .milliseconds(now - since < .seconds(1) ? 5 : 100)
     }
 
-    /// For a leader. Returns true at intervals.
+    /// Whether a waiting leader should pass its leadership on now. It returns true at intervals.
     public mutating func shouldTransferLeadership(at now: Instant) -> Bool {
         guard now >= transferDue else { return false }
         transferDue = now + Self.leaderPatience

@@ -26,7 +26,7 @@ public struct StoreMap: Hashable, Sendable {
         public var physical: KeyRange { store.map { logical.withoutStore.inStore($0) } ?? logical }
     }
 
-    /// Sorted and disjoint.
+    /// The spans are sorted and disjoint.
     public private(set) var spans: [Span]
     /// Bit n is set if a store whose ID is n modulo 64 has a span. Most lookups end here.
     private var stores: UInt64 = 0

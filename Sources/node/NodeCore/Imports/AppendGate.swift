@@ -3,8 +3,8 @@
 import KVBase
 import ReplicationCore
 
-/// Stands between the network and the replication core. It only splits, delays and drops appends, which the
-/// replication protocol tolerates.
+/// Holds back a follower's appends until it has ingested the slices that their entries refer to. It only splits, delays and
+/// drops appends, which the replication protocol tolerates.
 public struct AppendGate: Sendable {
     private static let bytesMax = 16 << 20
     /// The answer to a probe makes the leader resend all entries, so most probes are dropped.

@@ -4,7 +4,8 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Gathered while applying the log, and stored with it from format version 6 on. A snapshot does not carry them.
+/// Tracks what lets an import skip work, such as the floor of a reversed move. It is gathered while applying the log, and
+/// stored from format version 6 on. A snapshot does not carry it.
 public struct ImportHints: Sendable {
     private enum Hint: Hashable {
         /// The range was cleared at the activation, and no tombstone has been written since.
@@ -21,7 +22,7 @@ public struct ImportHints: Sendable {
         case sourceRevived = 2
     }
 
-    /// Sorted before it is walked.
+    /// Sort this dictionary before iterating over it, to stay deterministic.
     private var hints: [ShardID: Hint] = [:]
     /// Incomplete copies for which `sourceRevived` was applied.
     private var revived: [ShardID] = []
@@ -111,7 +112,7 @@ public struct ImportHints: Sendable {
         }
     }
 
-    /// In any shard of the group.
+    /// Records that a tombstone was written in some shard of the group.
     public mutating func didWriteTombstone() {
         if hints.values.contains(.noTombstones) {
             hints = hints.filter { $0.value != .noTombstones }
@@ -120,7 +121,7 @@ public struct ImportHints: Sendable {
 
     public func mayHaveTombstones(_ id: ShardID) -> Bool { hints[id] != .noTombstones }
 
-    /// See `SliceQuery.since`.
+    /// The sequencer up to which this group already has the shard's records (`SliceQuery.since`).
     public func since(_ id: ShardID) -> Sequencer {
         if case .wholeThrough(let floor) = hints[id] { floor } else { .zero }
     }

@@ -113,11 +113,11 @@ public struct SliceSummary: Hashable, Sendable, PullSummary {
 
 /// The leader's permission to pull, for a short time.
 public struct ImportLease: Hashable, Sendable {
-    /// As the leader has applied it.
+    /// The import's cursor, as the leader has applied it.
     var cursor: CopyPosition
     /// In a move, where the next advance will end. In a restore, how far the leader can serve.
     var goal: CopyPosition
-    /// See `SliceQuery.since`.
+    /// The sequencer up to which the group already has the shard's records (`SliceQuery.since`).
     var since: Sequencer
 }
 

@@ -16,7 +16,6 @@ struct ImportQuorum: Sendable {
         var stalledSince: Instant?
     }
 
-    /// For look-up only.
     private var followers: [NodeID: Follower] = [:]
     private let began: Instant
 

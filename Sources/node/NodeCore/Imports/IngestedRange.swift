@@ -4,11 +4,11 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// A place in the copy of a shard: just before a routed key, or the end of the shard.
+/// A position in the copy of a shard: just before a routed key, or the end of the shard.
 public struct CopyPosition: Hashable, Comparable, Sendable {
     public static let end = CopyPosition(nil)
 
-    /// Nil at the end.
+    /// The routed key, or nil for the end of the shard.
     public let key: Bytes?
 
     public init(_ key: Bytes?) { self.key = key }
@@ -24,7 +24,8 @@ public struct CopyPosition: Hashable, Comparable, Sendable {
     }
 }
 
-/// Invariant: a replica whose log has this command has the range's records on disk.
+/// The log command that moves an import's cursor past records that were ingested outside the log. Invariant: a replica whose
+/// log has this command has the range's records on disk.
 public struct IngestedRange: Hashable, Sendable {
     /// Longer keys are no witnesses, so that the command stays within `Limits.shardCommandBytesMax`.
     public static let witnessBytesMax = 4 << 10
@@ -58,7 +59,7 @@ public struct IngestedRange: Hashable, Sendable {
         self = range
     }
 
-    /// Its effect on the group's state.
+    /// The command's effect on the group's state.
     public var advance: ShardCommand { .advance(shard, epoch, from: from, to: to.key) }
 
     /// Whether a replica that has applied its log through `applied` needs no records for it: the import has ended.
@@ -93,7 +94,7 @@ public struct IngestedRange: Hashable, Sendable {
 }
 
 extension OwnedShard {
-    /// The end, unless records remain to be copied.
+    /// The position of the shard's copy, which is the end unless records remain to be copied.
     public var cursor: CopyPosition {
         guard case .importing(_, _, let cursor) = phase else { return .end }
         return CopyPosition(cursor)

@@ -4,7 +4,7 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// What a `ShardImport` is told of its replica at each poll.
+/// The state of the replica that a `ShardImport` gets with each poll.
 public struct ImportContext: Sendable {
     public enum Role: Sendable {
         /// `mayPropose`: no command is under way that could end the import before an advance is applied.
@@ -56,15 +56,15 @@ extension GroupState {
 /// Call `poll` after every event, and regularly. `Block` is opaque here.
 public struct ShardImport<Block: Sendable>: Sendable {
     public enum Action: Sendable {
-        /// Answered by `didPull` or `didFailToPull`.
+        /// Pull records, then call `didPull` or `didFailToPull`.
         case pull(SliceQuery)
-        /// Make all applied entries durable. Answered by `didCheckpoint`.
+        /// Make all applied entries durable, then call `didCheckpoint`.
         case checkpoint
-        /// Answered by `didIngest` or `didFailToIngest`.
+        /// Ingest the blocks, then call `didIngest` or `didFailToIngest`.
         case ingest([Block])
-        /// The pull and the ingestion in progress must not be answered.
+        /// Cancel the pull and the ingestion in progress, without reporting their results.
         case cancel
-        /// Log the blocks as imported records, then the command. Answered by `didSettleProposal`.
+        /// Log the blocks as imported records and then the command, and call `didSettleProposal` once its outcome is known.
         case propose([Block], LogCommand, SliceSummary)
         case notifyFollowers(ImportNotice)
         case notifyLeader(ImportNotice)
@@ -81,7 +81,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private let floor: Sequencer
     private let loggedBytesMax: Int
     private var since: Sequencer
-    /// The pipeline continues at its end.
+    /// The range that this replica has ingested. The pipeline continues at its end.
     public private(set) var ingested: Range<CopyPosition>
     /// The ingested slices that the cursor has not passed.
     private var durable: [SliceSummary] = []
@@ -104,7 +104,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     /// The earliest next attempts after a failure.
     private var pullAt = Instant.origin
     private var ingestAt = Instant.origin
-    /// The last one that was sent, or on a follower received.
+    /// The last lease that was sent or, on a follower, received.
     private var lease: (terms: ImportLease, at: Instant)?
     private var owesReport = false
     private var quorum: ImportQuorum?

@@ -4,7 +4,8 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// The source is a replica of the fenced former owner, or a peer of the asker that has ingested the range.
+/// Decides which records a source sends for a `SliceQuery`. The source is a replica of the fenced former owner, or a peer of
+/// the asker that has ingested the range.
 public struct SliceSelection: Sendable {
     public let table: TableID
     /// The range is in routed keys.

@@ -13,7 +13,7 @@ public struct SliceSource: Hashable, Sendable {
     }
 }
 
-/// Stays with a source until it fails. A round ends when all have failed.
+/// Chooses the replica to pull slices from. It stays with a source until that fails, and a round ends when all have failed.
 public struct SliceSources: Sendable {
     /// A replica that is far behind may also lack the shard, so a refusal is not believed at once.
     private static let patienceIfGone = Nanoseconds.seconds(1)
@@ -51,7 +51,7 @@ public struct SliceSources: Sendable {
         return ([leader] + followers).filter { $0 != asker.node && $0 != NodeID.none }
     }
 
-    /// `candidates`: in order of preference. Nil ends the round.
+    /// Returns the next source among `candidates`, which are in order of preference. Nil ends the round.
     public mutating func choose(from candidates: [SliceSource], now: Instant) -> SliceSource? {
         if let source = candidates.first(where: { !failed.contains($0) }) { return source }
         failed.removeAll()

@@ -3,14 +3,15 @@
 import KVBase
 import ShardCore
 
-/// A transaction may name thousands of records of a megabyte each. So only some are asked for at a time, and each is
-/// logged as it comes: no answer is kept here. The transaction with the fewest keys left goes first.
+/// Holds transactions until the records that they need from former owners are logged. One may name thousands of large records,
+/// so only some are requested at a time, and each is logged as it arrives. The transaction with the fewest keys left goes
+/// first.
 public struct WaitingTransactions {
     /// A record that the copy has not reached.
     public struct Key: Hashable, Sendable {
         public var shard: ShardID
         public var epoch: Epoch
-        /// The former owner.
+        /// The group that owned the shard before.
         public var source: GroupID
         public var routedKey: Bytes
 
@@ -27,7 +28,7 @@ public struct WaitingTransactions {
 
     /// A transaction that waits no longer.
     public enum Outcome {
-        /// All that it depends on is in the log, or queued for it.
+        /// Every record that the transaction depends on is in the log, or queued for it.
         case ready(operation: Bytes, Waiter, deadline: Instant)
         case tooLarge(Waiter)
         case failed(DatabaseError, Waiter)
@@ -53,7 +54,7 @@ public struct WaitingTransactions {
 
     /// About how much may be asked for, or logged and not applied: the group's other writes wait behind it.
     static let windowBytes = 16 << 20
-    /// The most bytes of all transactions that wait.
+    /// The limit for the total size of waiting transactions.
     static let waitingBytesMax = 256 << 20
     /// The least that a question or a transaction counts for, which bounds their numbers: 256 and 4,096.
     static let weightMin = 64 << 10
@@ -62,11 +63,11 @@ public struct WaitingTransactions {
     private var waiting: [Int: Waiting] = [:]
     private var lastNumber = 0
     private var waitingBytes = 0
-    /// The numbers of those with keys to ask for, the next one last.
+    /// The numbers of the transactions that have keys left to request, the next one last.
     private var order: [Int] = []
-    /// By their tokens. They outlive their transaction: their answers still take room on the way.
+    /// The requests in flight, by token. They outlive their transaction, because their responses still use the window.
     private var questions: [UInt64: Question] = [:]
-    /// What the next answer is expected to weigh, going by recent ones.
+    /// The expected size of the next response, estimated from recent ones.
     private var expectedBytes = Limits.valueBytesMax
     private var unapplied: [(entry: LogIndex, bytes: Int)] = []
     private var unappliedBytes = 0
@@ -79,7 +80,8 @@ public struct WaitingTransactions {
 
     // MARK: Coming and going
 
-    /// `needs`: of its operations in their order, then of what it watches. False: too much waits.
+    /// Adds a transaction, or returns false if too many bytes wait. `needs` lists its operations in order, then its watched
+    /// keys.
     public mutating func add(
         _ operation: Bytes, _ waiter: Waiter, needs: [(key: Key, need: Need)], deadline: Instant
     ) -> Bool {
@@ -94,7 +96,7 @@ public struct WaitingTransactions {
         return true
     }
 
-    /// The log had no place for it: the next tick makes it ready again.
+    /// Keeps a ready transaction that the write queue has not admitted. The next tick makes it ready again.
     public mutating func keepReady(_ operation: Bytes, _ waiter: Waiter, deadline: Instant) {
         _ = insert(operation, waiter, [], deadline)
     }
@@ -132,7 +134,7 @@ public struct WaitingTransactions {
         outcomes.isEmpty ? nil : outcomes.removeFirst()
     }
 
-    /// Also those that are ready: what was queued for them may never be logged.
+    /// Removes all transactions, including ready ones, since the records queued for them may never be logged.
     public mutating func removeAll() -> [Waiter] {
         defer { self = Self(valueBytesMax: valueBytesMax) }
         let ended = outcomes.map { outcome in
@@ -152,7 +154,7 @@ public struct WaitingTransactions {
 
     // MARK: Questions
 
-    /// The key to look for now, if there is room. One of `didLog`, `putBack`, `pass` and `fail` settles the question.
+    /// Returns the next key to fetch, if the window allows it. Settle the request with `didLog`, `putBack`, `pass` or `fail`.
     public mutating func ask(token: UInt64, at now: Instant) -> Key? {
         guard let number = order.last,
             questions.count * expectedBytes + unappliedBytes < Self.windowBytes
@@ -163,12 +165,12 @@ public struct WaitingTransactions {
         return key
     }
 
-    /// Nil when no transaction waits for the answer.
+    /// Returns the request with this token, or nil if no transaction waits for its response.
     public func question(_ token: UInt64) -> Question? {
         questions[token].flatMap { waiting[$0.transaction] == nil ? nil : $0 }
     }
 
-    /// The former owner's record, with a value of so many bytes, is going to be in `entry`.
+    /// Records that the former owner's record, with a value of `bytes`, is queued for the log entry `entry`.
     public mutating func didLog(_ token: UInt64, bytes: Int, in entry: LogIndex) {
         if unapplied.last?.entry != entry { unapplied.append((entry, 0)) }
         unapplied[unapplied.count - 1].bytes += bytes
@@ -176,10 +178,10 @@ public struct WaitingTransactions {
         settle(token, bytes: bytes)
     }
 
-    /// False once answers were far larger than expected.
+    /// Whether another fetched record may be logged. It is false when responses were far larger than expected.
     public var canLogMore: Bool { unappliedBytes < 2 * Self.windowBytes }
 
-    /// The key is asked for again when there is room.
+    /// Returns the key to the queue, to be requested again when the window allows it.
     public mutating func putBack(_ token: UInt64) {
         guard let question = questions.removeValue(forKey: token),
             waiting[question.transaction] != nil
@@ -189,7 +191,7 @@ public struct WaitingTransactions {
         lineUp(question.transaction)
     }
 
-    /// There is nothing to log.
+    /// Settles a request that needs nothing logged.
     public mutating func pass(_ token: UInt64) { settle(token, bytes: 0) }
 
     public mutating func fail(_ token: UInt64, _ error: DatabaseError) {
@@ -218,7 +220,7 @@ public struct WaitingTransactions {
         unapplied.removeFirst(applied.count)
     }
 
-    /// Ends the transactions whose time is over, and returns what has to be asked again after `silence`.
+    /// Fails the transactions that are past their deadline, and returns the requests to repeat after `silence`.
     public mutating func tick(at now: Instant, silence: Nanoseconds) -> [(UInt64, Question)] {
         let late = DatabaseError(
             .unavailable, "the transaction waited too long for a shard that is being copied")

@@ -1,21 +1,21 @@
 // How a snapshot that advances with its group divides its bytes between changes and the scan, and when it ends.
 
-/// Every follower gets what its group logs, so as many bytes go beside the copy's pace: else a group that is written
-/// to faster than that would never be copied.
+/// Divides the chunks of a pushed snapshot between the scan and changed keys. As many bytes as the group logs are exempt from
+/// the rate limit, or a group that is written faster than that would never be copied.
 ///
-/// Changes may be far larger than their entries, as when a byte is appended to a long string. Beyond what was
-/// logged they get as much as the scan.
+/// Changes may be far larger than their entries, as when a byte is appended to a long string. Beyond what was logged they get
+/// as much as the scan.
 ///
-/// They go in bursts: the receiver's table files between those overlap no others, and need no compaction.
+/// Changes are sent in bursts, so that the receiver's table files in between overlap no others and need no compaction.
 public struct SnapshotBudget: Sendable {
     /// A receiver that has stalled for long is not flooded afterwards.
     private static let unpacedBytesMax = 256 << 20
 
-    /// Logged, and not made up for by bytes that were sent.
+    /// The bytes that were logged and are not yet matched by bytes sent.
     private var unpacedBytes = 0
-    /// Below zero behind a large record.
+    /// The bytes of changes that may be sent. It is negative after a large record.
     private var changeBytes = 0
-    /// Logged since no change was left.
+    /// The bytes logged since the last burst of changes ended.
     private var gatheredBytes = 0
     private let burstBytes: Int
 
@@ -23,7 +23,7 @@ public struct SnapshotBudget: Sendable {
 
     public var areChangesDue: Bool { gatheredBytes > burstBytes }
 
-    /// They are due until none is left, whatever was logged.
+    /// Starts a burst of changes, however little was logged.
     public mutating func hurry() { gatheredBytes = burstBytes + 1 }
 
     public mutating func didLog(bytes: Int) {
@@ -37,7 +37,7 @@ public struct SnapshotBudget: Sendable {
         areChangesDue ? min(chunkBytes, changeBytes) : 0
     }
 
-    /// What is left to the scan then: always some, so that it ends, but not the share of changes that ran out of time.
+    /// How much of a chunk the scan may use: always some, so that it ends, but not the share of changes that ran out of time.
     public func forScan(of chunkBytes: Int, changes: Int, leavesChanges: Bool) -> Int {
         let taken = leavesChanges ? max(changes, forChanges(of: chunkBytes)) : changes
         return max(chunkBytes / 8, chunkBytes - taken)
@@ -55,14 +55,14 @@ public struct SnapshotBudget: Sendable {
     }
 }
 
-/// Behind the scan changes are sent in rounds, each of as many as were waiting when it began.
+/// Decides when a snapshot stops sending changes after its scan. Each round sends as many as were waiting when it began.
 public struct SnapshotTail: Sendable {
     private var round: (size: Int, left: Int)?
 
     public init() {}
 
-    /// A chunk has brought the waiting changes from one amount to the other. False when none are left, or a round has
-    /// not made them a quarter fewer.
+    /// Records that a chunk took the waiting changes from `before` to `after`. Returns false when none are left, or a round has
+    /// not reduced them by a quarter.
     public mutating func goesOn(from before: Int, to after: Int) -> Bool {
         let (size, left) = round ?? (before, before)
         let rest = left - (before - after)

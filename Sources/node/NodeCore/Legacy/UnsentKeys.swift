@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// A key that is written many times before its turn is sent once.
+/// The changed keys that a pushed snapshot has yet to send. A key that is written many times meanwhile is sent once.
 public struct UnsentKeys: Sendable {
-    /// What an array and its place in a set take beside the key's bytes.
+    /// The memory that a key needs beside its bytes, for its array and its slot in a set.
     private static let overhead = 64
 
     /// Many small sets: one large set would stop the event loop whenever it grows.
@@ -23,7 +23,7 @@ public struct UnsentKeys: Sendable {
         if parts[part].insert(Bytes(key)).inserted { memoryBytes += key.count + Self.overhead }
     }
 
-    /// Each gets its turn, however many are added.
+    /// Removes and returns a key. Every key is returned eventually, however many are added.
     public mutating func take() -> Bytes? {
         guard !isEmpty else { return nil }
         while due.isEmpty {

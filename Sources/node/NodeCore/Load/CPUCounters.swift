@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// A key's counter never decreases while it has one. Time for keys that have none goes to `other`.
+/// Cumulative CPU times for a bounded number of keys. A key's counter never decreases while it exists. The time of keys without
+/// a counter goes to `other`.
 public struct CPUCounters<Key: Hashable & Comparable & Sendable>: Sendable {
     private struct Counter {
         var total: UInt64 = 0

@@ -9,7 +9,6 @@ struct KeySampler: Sendable {
     static let interval: UInt64 = 16
     private static let evaluationsPerReport = 8
 
-    /// Nothing depends on the order of this dictionary.
     private var samples: [ShardID: KeySamples] = [:]
     private var generator: SeededRandom
     private var untilSample: UInt64 = 1

@@ -3,11 +3,11 @@
 import KVBase
 import ShardCore
 
-/// Where in a shard's keys its load falls.
+/// Describes how a shard's load is distributed over its keys.
 public struct KeyFigures: Hashable, Sendable {
-    /// As `ShardLoad.median`.
+    /// The key that halves the load (`ShardLoad.median`).
     public var median: Bytes?
-    /// As `ShardLoad.hottest`.
+    /// The key with the most load (`ShardLoad.hottest`).
     public var hottest: Bytes?
     public var hottestPercent: UInt8 = 0
     public var spread = KeySpread()
@@ -21,7 +21,7 @@ public struct KeyFigures: Hashable, Sendable {
 struct KeyReservoir: Sendable {
     struct Sample: Sendable {
         var key: Bytes
-        /// In the order of arrival.
+        /// The sample's position in the order of arrival.
         var number: UInt64
     }
 
@@ -60,17 +60,16 @@ struct KeyReservoir: Sendable {
 
 /// The samples of one shard in the window that runs and in the one before it.
 struct KeySamples: Sendable {
-    /// With fewer samples nothing is said of the keys.
+    /// With fewer samples, no median or hottest key is reported.
     static let samplesMin = 64
-    /// A median leaves at least one part in so many of the load on either side; else no key halves
-    /// it, since one key has the most of it.
+    /// A median must leave at least 1 / `sideShare` of the load on either side. Otherwise one key has most of the load.
     private static let sideShare: UInt64 = 4
     /// A key with less than this part of the load is not named.
     private static let hottestPercentMin: UInt64 = 10
 
     var recent = KeyReservoir()
     var previous = KeyReservoir()
-    /// What was last found, for the shard's epoch then, and when.
+    /// The last result, with the shard's epoch and the time at which it was computed.
     private(set) var figures = KeyFigures()
     private(set) var epoch = Epoch.none
     private(set) var figuredAt = Instant.origin
@@ -83,10 +82,10 @@ struct KeySamples: Sendable {
 
     var count: Int { recent.samples.count + previous.samples.count }
 
-    /// There is something to be found, or something found that may not hold any more.
+    /// Whether the figures should be computed again: there are enough samples, or an earlier result may be outdated.
     var isWorthFiguring: Bool { count >= Self.samplesMin || figures != KeyFigures() }
 
-    /// A new window begins.
+    /// Starts a new window.
     mutating func turn() {
         previous = recent
         recent = KeyReservoir()
@@ -182,7 +181,7 @@ struct KeySamples: Sendable {
             between: samples[best.position - 1].key, samples[best.position].key, partitioning)
     }
 
-    /// From the half, doubled.
+    /// Twice the distance of `below` from half of `total`.
     private func distance(_ below: UInt64, _ total: UInt64) -> UInt64 {
         max(2 * below, total) - min(2 * below, total)
     }

@@ -44,7 +44,7 @@ public struct LinkMeter: Sendable {
     public private(set) var totals = Totals()
     private var previous = Sample()
     private var isConnected = false
-    /// Oldest first.
+    /// The recent round-trip times, oldest first.
     private var pings: [Nanoseconds] = []
     private var silentSince: Instant?
     /// The start of an interruption that has ended, but is not reported yet.

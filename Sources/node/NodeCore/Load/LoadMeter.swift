@@ -20,7 +20,7 @@ public struct LoadMeter: Sendable {
     static let sampledShardsMax = LoadReport.shardsMax
     static let countedShardsMax = 65_536
 
-    /// What was admitted by one group, ever since its replica began.
+    /// The cumulative counts of the requests that one group's replica has admitted.
     public struct GroupTotals: Hashable, Sendable {
         public var group: GroupID
         public var reads: UInt64
@@ -43,14 +43,14 @@ public struct LoadMeter: Sendable {
     }
 
     private var slots: [ShardCounters] = []
-    /// What shards took up in the window that runs, before they were handed over.
+    /// The load that shards had in the current window before they were handed over.
     private var departed: [TimedHeat] = []
-    /// From shard to place in `slots`. Never walked.
+    /// Maps each shard to its index in `slots`. It is never iterated, so its order does not matter.
     private var indexes: [ShardID: Int] = [:]
-    /// Places of shards asked lately, by the lowest bits of their ids: cheaper than `indexes`.
+    /// Caches the slot indexes of recently used shards by the lowest bits of their ids, which is cheaper than `indexes`.
     private var recent = [(shard: ShardID, place: Int)](repeating: (.none, 0), count: recentMax)
     private static let recentMax = 512
-    /// In order of their ids.
+    /// The groups, in order of their ids.
     private var groups: [GroupSlot] = []
     private var keys: KeySampler
     private var window: RateWindow
@@ -66,7 +66,7 @@ public struct LoadMeter: Sendable {
 
     // MARK: Counting
 
-    /// Counts one operation on a shard of `group`. `routedKey` is where it falls; `bytes`: that came with it.
+    /// Counts one operation on a shard of `group`. `routedKey` is its key, and `bytes` the size of its request.
     public mutating func count(
         _ owned: OwnedShard, group: GroupID, isWrite: Bool, bytes: Int = 0,
         routedKey: UnsafeRawBufferPointer
@@ -121,7 +121,7 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// What an operation that was counted has brought.
+    /// Adds the response size of an operation that was already counted.
     public mutating func add(
         bytes: Int, to owned: OwnedShard, group: GroupID, routedKey: UnsafeRawBufferPointer? = nil
     ) {
@@ -132,8 +132,8 @@ public struct LoadMeter: Sendable {
         for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
-    /// The same of a page of a list. In a RANGE table it begins in the first shard and seldom goes further; in a HASH
-    /// table all have their part. `key` returns the key of one of the page's records, as a sample.
+    /// Adds the size of a list page: in a RANGE table to its first shard, and in a HASH table evenly to all. `key` returns the
+    /// key of one of the page's records, as a sample.
     public mutating func addList(
         _ parts: [OwnedShard], group: GroupID, records: Int, bytes: Int,
         key: (Int) -> Bytes? = { _ in nil }
@@ -210,7 +210,7 @@ public struct LoadMeter: Sendable {
         Int(shard.rawValue % UInt32(recentMax))
     }
 
-    /// The shard's slot moves or goes.
+    /// Drops the shard's entry in `recent`, because its slot is about to move or be removed.
     private mutating func forgetPlace(of shard: ShardID) {
         let index = Self.recentPlace(shard)
         if recent[index].shard == shard { recent[index] = (.none, 0) }
@@ -239,7 +239,7 @@ public struct LoadMeter: Sendable {
         _ = add(upper)
     }
 
-    /// The shard took in its right neighbour, and its load with it. Samples start over.
+    /// Adds the load of the right neighbour that the shard has absorbed. Its samples start over.
     public mutating func merge(_ shard: ShardID, with right: ShardID) {
         guard let other = indexes[right] else { return }
         let taken = slots[other]
@@ -249,7 +249,7 @@ public struct LoadMeter: Sendable {
         keys.forget(slots[index].shard)
     }
 
-    /// The group has the shard from another one, and is asked from now on.
+    /// Records that `group` has taken the shard over from another group, and serves it from now on.
     public mutating func come(_ shard: ShardID, to group: GroupID, now: Instant) {
         guard indexes[shard] == nil, slots.count < Self.countedShardsMax else { return }
         var slot = ShardCounters(shard: shard, group: group)
@@ -282,9 +282,9 @@ public struct LoadMeter: Sendable {
 
     // MARK: Reporting
 
-    /// The load as of now; about once a second. `totals`: of the groups that are led here, in order
-    /// of their ids. `held` finds a shard in a group that is led here, nil when it is not there to be
-    /// asked any more. Unless `withCosts`, shards are ranked by requests and costs ignore sizes, as below format version 6.
+    /// Builds the load report, about once a second. `totals` lists the groups led here, in order of their ids. `held` finds a
+    /// shard in such a group, or returns nil if it is gone. Unless `withCosts`, shards are ranked by requests and costs ignore
+    /// sizes, as below format version 6.
     public mutating func report(
         _ totals: [GroupTotals], withCosts: Bool = true, now: Instant,
         held: (GroupID, ShardID) -> OwnedShard?
@@ -325,7 +325,7 @@ public struct LoadMeter: Sendable {
         return report
     }
 
-    /// With what shards that came a moment ago had before.
+    /// The load of a group, including the earlier load of shards that it has just taken over.
     private func load(
         _ group: GroupSlot, _ rates: CostRates, _ joiningOwners: [ShardCounters], _ now: Instant
     )
@@ -354,7 +354,7 @@ public struct LoadMeter: Sendable {
         return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(max(1, cost)) : 0
     }
 
-    /// What the rate lacks of that of a shard that is counted since then.
+    /// How far the window's rate is below the true rate of a shard that has been counted only `since` then.
     private func missing(_ tally: WindowCounter, _ since: Instant?, _ now: Instant) -> UInt64 {
         let (whole, counted) = (window.rate(tally, since: since, now), window.rate(tally, now))
         return whole - min(counted, whole)
@@ -398,7 +398,7 @@ public struct LoadMeter: Sendable {
         keys.turn(keeping: sampled)
     }
 
-    /// Places of the shards that rank highest, in order. One of equals goes by its id.
+    /// The slot indexes of the highest ranking shards, in order. Ties are broken by shard id.
     private func busiest(_ now: Instant) -> [Int] {
         var top: [(rank: UInt64, place: Int)] = []
         for index in slots.indices {

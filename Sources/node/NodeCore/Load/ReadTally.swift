@@ -15,7 +15,7 @@ public struct ReadTally: Sendable {
     }
 
     public private(set) var runs: [Run] = []
-    /// As many as `LoadMeter.count` would have drawn.
+    /// The sampled keys, as many as `LoadMeter.count` would have drawn.
     private(set) var samples: [(shard: ShardID, routedKey: Bytes)] = []
 
     public init() {}

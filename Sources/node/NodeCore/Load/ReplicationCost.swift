@@ -18,7 +18,7 @@ public struct ReplicationCost: Sendable {
     private static let memory = Nanoseconds.seconds(5)
 
     private var sums: (untimed: UInt64, frames: UInt64, weight: UInt64) = (0, 0, 0)
-    /// These cover the time since the last update.
+    /// The weight of the entries since the last update.
     private var weight: UInt64 = 0
     private var quorumWeight: UInt64 = 0
     private var updatedAt = Instant.origin

@@ -24,7 +24,7 @@ struct ShardCounters: Sendable {
 
     var isIdle: Bool { reads.isIdle && writes.isIdle }
 
-    /// Covers the current window and all replicas.
+    /// The shard's CPU time in the current window, on all replicas.
     var heat: TimedHeat {
         let counted = NodeTime(
             reads: reads.current, writes: writes.current, bytesRead: bytesRead.current,

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 public struct TransactionalTables: Sendable {
-    /// The controller remembers them for longer. Repeating them informs its successor.
+    /// The recent tables. The controller remembers them for longer, but repeating them informs its successor.
     private var tables = RecentTables(retention: .seconds(600))
 
     public init() {}

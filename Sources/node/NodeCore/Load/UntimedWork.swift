@@ -5,12 +5,12 @@ import ShardCore
 
 /// Subtracts timed work, and what the process uses when idle, from the process's CPU time.
 public struct UntimedWork: Sendable {
-    /// All figures are cumulative.
+    /// A reading of cumulative counters.
     public struct Reading: Sendable {
         public var cpuTime: Nanoseconds
         /// The time and weight of the requests that this node admitted.
         public var requests: NodeTime
-        /// Includes those of groups that this node follows.
+        /// The number of applied entries, including those of groups that this node follows.
         public var appliedEntries: UInt64
 
         public init(cpuTime: Nanoseconds, requests: NodeTime, appliedEntries: UInt64) {
@@ -24,7 +24,7 @@ public struct UntimedWork: Sendable {
     private static let idleRateMax: UInt64 = 50_000_000
 
     private var last: (reading: Reading, at: Instant)?
-    /// In nanoseconds per second.
+    /// The CPU time that the idle process uses, in nanoseconds per second.
     private var idleRate: UInt64?
 
     public init() {}

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Adds up by how much a sleeping thread oversleeps.
+/// Measures stalls of the process by adding up how much a sleeping thread oversleeps.
 public struct VitalsMeter: Sendable {
     /// Well below the 100 ms period of a CPU quota. Up to this much of each stall goes unnoticed.
     public static let sleepTime = Nanoseconds.milliseconds(25)

@@ -4,7 +4,7 @@ import KVBase
 
 /// A round visits the shards in the order of their IDs, and each in the order of its routed keys.
 public struct PageSweepProgress: Sendable {
-    /// Limits of one step.
+    /// The most seeks in one step.
     static let seeksMax = 256
     static let deletionsMax = 1_024
     static let timeMax = Nanoseconds.milliseconds(3)

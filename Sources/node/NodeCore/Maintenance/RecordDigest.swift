@@ -13,7 +13,7 @@ public struct RecordDigest: Equatable, Sendable {
         var flags: UInt8
     }
 
-    /// How many were taken in.
+    /// The number of records in the digest.
     public private(set) var records: UInt64 = 0
     /// The digest of the records before `pending`.
     private var folded: UInt64 = 0
@@ -68,9 +68,8 @@ public struct RecordDigest: Equatable, Sendable {
 }
 
 extension OwnedShard {
-    /// Whether a comparison of replicas takes this record in: every record, and the tombstones that
-    /// the copy under way depends on. Those of an owned shard mean nothing, and each replica forgets
-    /// them in its own time; so may those that a copy found or brought, which are not above its floor.
+    /// Whether a comparison of replicas includes this record. It includes all live records, and the tombstones that a running
+    /// copy depends on. Each replica drops the others in its own time.
     public func isCompared(_ version: RecordVersion) -> Bool {
         guard version.isTombstone else { return true }
         if case .importing(_, let floor, _) = phase { return version.sequencer > floor }

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Each word of a hash waits for three multiplications of the word before it. A CPU overlaps the waits of different inputs.
+/// Computes `stableHash` of several inputs at once. Each word of a hash waits for the multiplications of the word before it,
+/// and the CPU overlaps the waits of different inputs.
 struct StableHashBatch: Sendable {
     private static let basis: UInt64 = 0xCBF2_9CE4_8422_2325
     private static let prime: UInt64 = 0x100_0000_01B3
@@ -26,7 +27,7 @@ struct StableHashBatch: Sendable {
         bytes += input
     }
 
-    /// In the order of the inputs. Leaves the batch empty.
+    /// Returns the hashes in the order of the inputs, and empties the batch.
     mutating func takeHashes() -> SIMD4<UInt64> {
         let result = bytes.withUnsafeBytes { hashes(in: $0) }
         bytes.removeAll(keepingCapacity: true)

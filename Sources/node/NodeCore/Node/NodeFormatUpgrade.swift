@@ -14,9 +14,9 @@ public struct DiskFormatVersions: Hashable, Sendable {
 }
 
 public struct NodeFormatUpgrade: Sendable {
-    /// Durable on all disks.
+    /// The versions that are durable on all disks.
     public private(set) var onDisk: DiskFormatVersions
-    /// The newest word of a controller.
+    /// The latest announcement of a controller.
     private var heard: (term: Term, inForce: FormatVersion, closing: UInt64)?
     private var isWriting = false
 
@@ -40,19 +40,19 @@ public struct NodeFormatUpgrade: Sendable {
         return formatVersions
     }
 
-    /// What is to be written to all disks now, which `written` ends; nil while there is nothing to do.
+    /// Returns the versions to write to all disks, or nil if there is nothing to do. Call `written` afterwards.
     public mutating func write() -> DiskFormatVersions? {
         guard !isWriting, wanted != onDisk else { return nil }
         isWriting = true
         return wanted
     }
 
-    /// Nil: it failed, and the disks may differ.
+    /// Ends a write. Nil means that it failed, so the disks may differ.
     public mutating func written(_ formatVersions: DiskFormatVersions?) {
         isWriting = false
         if let formatVersions { onDisk = formatVersions } else { onDisk.mark = nil }
     }
 
-    /// The closing for which all disks are marked; 0 for none.
+    /// The `closing` number of the upgrade for which all disks are marked, or 0 for none.
     public var marked: UInt64 { !isWriting && onDisk == wanted ? heard?.closing ?? 0 : 0 }
 }

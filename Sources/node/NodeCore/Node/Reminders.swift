@@ -5,7 +5,7 @@ import ReplicationCore
 import ShardCore
 
 public struct Reminders: Sendable {
-    /// For look-up only.
+    /// The last log position that the controller has seen of each replica.
     private var held: [ReplicaID: LogPosition] = [:]
 
     public init(_ admission: NodeAdmission) {
@@ -14,10 +14,11 @@ public struct Reminders: Sendable {
         }
     }
 
-    /// The controller has seen the replica hold the entries up to this one.
+    /// The last log index that the controller has seen the replica hold.
     public func index(of replica: ReplicaID) -> LogIndex { held[replica]?.index ?? .none }
 
-    /// Also for one of which the controller knows nothing: it need not wait any longer.
+    /// The event that gives a replica its remembered position. One that the controller does not know gets it too, to stop
+    /// waiting.
     public func event(for replica: ReplicaID) -> Event {
         .reminded(of: held[replica] ?? LogPosition())
     }

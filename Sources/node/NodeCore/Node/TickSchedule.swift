@@ -7,23 +7,23 @@ public struct TickSchedule: Sendable {
     /// It bounds the delay in noticing what causes no event, such as a disk that has become slow.
     public static let pauseMax = Nanoseconds.milliseconds(50)
 
-    /// From the beginning of one tick to that of the next: it is also the pace of work that takes a step in each.
+    /// The shortest time between the starts of two ticks, and thus the rate of work that takes one step per tick.
     private let pauseMin: Nanoseconds
     private var began = Instant.origin
-    /// The origin before the first one has ended, and while one is under way: its end takes all work into account.
+    /// When the next tick is due. It is the origin before the first tick and during a tick, whose end considers all work.
     private var next = Instant.origin
 
     public init(pauseMin: Nanoseconds) { self.pauseMin = pauseMin }
 
     public mutating func begin(at now: Instant) { (began, next) = (now, .origin) }
 
-    /// Returns when the next one is due. `work`: when there is something to do.
+    /// Ends a tick, and returns when the next one is due. `work` is the earliest time at which there is something to do.
     public mutating func end(work: Instant) -> Instant {
         next = max(began + pauseMin, min(work, began + Self.pauseMax))
         return next
     }
 
-    /// Between two ticks something has become due at `work`. Returns the time of the next one, if that is earlier now.
+    /// Records that work is due at `work`. Returns the new time of the next tick if it has become earlier.
     public mutating func hurry(for work: Instant) -> Instant? {
         max(work, began + pauseMin) < next ? end(work: work) : nil
     }

@@ -5,7 +5,7 @@ import QuorumCore
 import ShardCore
 import ValueCore
 
-/// Changes only by applying entries of the replica's own log, in order.
+/// What a replica of a quorum table knows about one of its shards. It changes only by applying the replica's own log.
 public struct HeldRange: Hashable, Sendable {
     public var shard: Shard
     public var placement: QuorumPlacement
@@ -21,7 +21,7 @@ public struct HeldRange: Hashable, Sendable {
         self.core = core
     }
 
-    /// Else it has left: nothing but this is kept, so that no late command brings it back.
+    /// Whether the replica still holds the shard. After it has left, this record stays so that no late command brings it back.
     public var isMember: Bool { placement.members.contains(core.id) }
     public var isHintReplica: Bool { placement.hintReplicas.contains(core.id) }
 
@@ -40,11 +40,11 @@ public struct HeldRange: Hashable, Sendable {
     }
 }
 
-/// What the log of a replica that follows no leader holds: what it was asked that may change something. Decided when it is
-/// applied, so that each request finds what those before it left.
+/// An operation in the log of a quorum replica. It is decided when it is applied, so that each request sees the effects of
+/// those before it.
 public struct RangeStep: Hashable, Sendable {
     public enum Action: Hashable, Sendable {
-        /// `NodeCommand.Action.hold`.
+        /// The logged form of `NodeCommand.Action.hold`.
         case hold(Shard, Partitioning, QuorumPlacement, QuorumPolicy, isFirst: Bool)
         case request(QuorumRequest.Content)
     }
@@ -100,8 +100,8 @@ public struct RangeStep: Hashable, Sendable {
 // MARK: - Records
 
 extension QuorumRecord {
-    /// As it lies in an engine. With `CONFLICTS LAST` like a record of any other table; else its whole form stands where
-    /// the value does, behind the newest of its marks.
+    /// Lends the record in its engine format. With `CONFLICTS LAST` that is the format of any other table. Otherwise the whole
+    /// encoded record is the value, under the newest of its sequencers.
     public func withStored<R>(
         _ body: (_ sequencer: Sequencer, _ flags: UInt8, _ value: UnsafeRawBufferPointer) -> R
     ) -> R {

@@ -3,9 +3,9 @@
 import KVBase
 import QuorumCore
 
-/// It is a writer like any other, so owners may be replaced meanwhile: a page counts when enough of
-/// each set have stored it in one epoch. A hidden table has no deletes, so no floor rises above a
-/// copy, and pages may be repeated. Each page carries `progress`, from which another sender resumes.
+/// Sends the pages of a restored quorum shard to its owners. Owners may be replaced meanwhile: a page counts when enough of
+/// each set have stored it in one epoch. A hidden table has no deletes, so pages may be repeated. Each page carries `progress`,
+/// from which another sender resumes.
 public struct QuorumRestore: Sendable {
     private struct Page {
         var entries: [RecordPage.Entry]
@@ -15,19 +15,19 @@ public struct QuorumRestore: Sendable {
         var sendAgainAt = Instant.origin
     }
 
-    /// Between two requests to an owner that has not stored the page.
+    /// The time between two requests to an owner that has not stored the page.
     public static let patience = Nanoseconds.seconds(1)
 
-    /// All records below it are stored; nil: all.
+    /// All records below this key are stored. It is nil when all are.
     public private(set) var cursor: Bytes?
     private var page: Page?
-    /// That are stored.
+    /// The number of records that are stored.
     public private(set) var records: UInt64 = 0
     public private(set) var bytes: UInt64 = 0
 
     public init(of range: KeyRange) { cursor = range.start }
 
-    /// Nil at the end.
+    /// The progress that is sent with a page; nil when the restore is complete.
     public var progress: RefillProgress? {
         cursor.map { RefillProgress(cursor: $0, records: records, bytes: bytes) }
     }
@@ -39,10 +39,10 @@ public struct QuorumRestore: Sendable {
         (records, bytes) = (progress.records, progress.bytes)
     }
 
-    /// From where the next page is to be read; nil while there is one, and at the end.
+    /// The key from which to read the next page; nil while a page is being sent, and at the end.
     public var wanted: Bytes? { page == nil ? cursor : nil }
 
-    /// All records from `start` up to `next`; nil: to the end.
+    /// Supplies the next page, which has all records from `start` up to `next`, or to the end if that is nil.
     public mutating func read(_ entries: [RecordPage.Entry], from start: Bytes, to next: Bytes?) {
         guard wanted == start else { return }
         if entries.isEmpty { cursor = next } else { page = Page(entries: entries, next: next) }
@@ -68,7 +68,7 @@ public struct QuorumRestore: Sendable {
         return placement.owners.filter { !page.stored.contains($0) }
     }
 
-    /// The answer to what was sent while the cursor stood at `start`.
+    /// Records that `replica` has stored the page that begins at `start`.
     public mutating func stored(from start: Bytes, by replica: ReplicaID, in epoch: Epoch) {
         if cursor == start, page?.epoch == epoch { page?.stored.append(replica) }
     }

@@ -3,7 +3,7 @@
 import KVBase
 
 public struct RollbackCheck: Sendable {
-    /// Where the logs ended at startup, until the first admission. For look-up only.
+    /// The index at which each log ended at startup, kept until the controller first admits the node.
     private var unverified: [ReplicaID: LogIndex] = [:]
 
     public init() {}

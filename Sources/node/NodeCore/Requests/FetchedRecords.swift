@@ -5,17 +5,17 @@ import ReplicationCore
 import ShardCore
 
 extension Transaction {
-    /// An empty one takes a place in its entry too.
+    /// The number of records that the transaction counts as in its entry, which is at least one.
     public var recordCount: Int { max(1, watched.count + encodedCount) }
 
-    /// It has an entry of the log to itself.
+    /// Whether the transaction gets a log entry to itself.
     public var isLarge: Bool { recordCount > RequestQueue.entryOperationsMax }
 }
 
 extension LogEntry {
     public var isLargeTransaction: Bool { withLargeTransaction { _ in true } ?? false }
 
-    /// Nil when it is anything else.
+    /// Calls `body` if the entry holds a large transaction, and returns nil otherwise.
     public func withLargeTransaction<R>(_ body: (Transaction) -> R) -> R? {
         payload.withUnsafeBytes { payload in
             guard kind == .command, var batch = try? CommandBatch(payload), batch.count == 1,
@@ -27,20 +27,21 @@ extension LogEntry {
     }
 }
 
-/// It stays true only while nothing is applied to its replica. A key that it lacks is read from the engine.
+/// The records that were looked up in advance for a large transaction. They are valid only until the replica applies something.
+/// A key that is missing here is read from the engine.
 public struct FetchedRecords {
     public struct Finding {
         fileprivate let key: Bytes
-        /// Nil: there is no record.
+        /// The record's version, or nil if there is no record.
         public let version: RecordVersion?
-        /// Nil also where only the version is kept.
+        /// The record's bytes; nil if there is none, or only its version was kept.
         public let record: Bytes?
     }
 
     /// Storage keys that are still to be looked up, each once.
     public private(set) var wanted: ArraySlice<Bytes> = []
     private let versionKeys: [Bytes]
-    /// By the hash of the key.
+    /// The records found so far, by the hash of their key.
     private var findings: [UInt64: Finding] = [:]
     private var bytesLeft: Int
 
@@ -72,7 +73,7 @@ public struct FetchedRecords {
         wanted = keys.filter { seen.insert(Self.hash($0)).inserted }[...]
     }
 
-    /// `hash`: the `stableHash` of the key.
+    /// Returns what was found for a key. `hash` is its `stableHash`.
     public func finding(of key: UnsafeRawBufferPointer, hash: UInt64) -> Finding? {
         guard let finding = findings[hash],
             finding.key.withUnsafeBytes({ compareBytes($0, key) == 0 })

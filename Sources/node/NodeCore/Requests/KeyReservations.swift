@@ -34,7 +34,7 @@ public struct KeyReservations: Sendable {
     /// then yields only to earlier programs, so no two wait for each other.
     public mutating func beginRound() { reserved = [] }
 
-    /// For each program that still waits after its attempt.
+    /// Reserves the keys of a program that still waits after its attempt.
     public mutating func reserve(_ request: Request) { reserved.formUnion(request.slots) }
 
     public mutating func didLogTransaction(using keyHashes: [UInt64], in entry: LogIndex) {

@@ -8,32 +8,32 @@ public struct LaneScheduler: Sendable {
     /// What a lane has done in a round.
     public struct Yield: Sendable {
         public var answered = 0
-        /// Requests that were looked at and stay.
+        /// The number of requests that the lane examined and left to the loop.
         public var left = 0
         public var leftBytes = 0
-        /// That it had to look at.
+        /// The number of groups whose state the lane had to read.
         public var groups = 0
 
         public init() {}
     }
 
-    /// A turn with less does not make up for the setting out of a lane.
+    /// With fewer request bytes in a turn, starting a lane costs more than it saves.
     public static let turnBytesMin = 2 << 10
-    /// That a lane takes in one round: about half a millisecond of work.
+    /// The most request bytes that a lane handles in one round, which is about half a millisecond of work.
     public static let laneBytesMax = 32 << 10
     /// The least work for which a thread is woken.
     static let shareBytesMin = 8 << 10
-    /// A request that a lane answers saves what it costs to pass over so many.
+    /// A request that a lane serves saves as much time as skipping this many requests costs.
     static let responseWorth = 3
-    /// To keep so many bytes until the end of the turn costs as much as to pass over a request.
+    /// Keeping this many bytes until the end of the turn costs as much as skipping one request.
     static let copiedBytes = 1 << 10
-    /// To look at a group costs as much as to pass over so many.
+    /// Reading a group's state costs as much as skipping this many requests.
     static let groupPrice = 24
-    /// In requests that are passed over: after a rest, and at most.
+    /// The credit after a rest, in skipped requests.
     static let firstCredit = 128
     static let creditMax = 4_096
     static let rest = Nanoseconds.milliseconds(250)
-    /// After a wait in vain the loop works alone for so many times as long, a `rest` at most.
+    /// After waiting for a helper in vain, the loop works alone for this multiple of the wait, but at most for `rest`.
     static let aloneFactor: UInt64 = 20
 
     private let threadsMax: Int
@@ -44,7 +44,7 @@ public struct LaneScheduler: Sendable {
     private var restsUntil = Instant.origin
     private var aloneUntil = Instant.origin
 
-    /// `threadsMax`: with the loop's.
+    /// `threadsMax` includes the loop's thread.
     public init(threadsMax: Int, turnBytesMin: Int = Self.turnBytesMin) {
         self.threadsMax = threadsMax
         self.turnBytesMin = turnBytesMin
@@ -56,12 +56,12 @@ public struct LaneScheduler: Sendable {
         if bytes.present > 0 { bytes = (0, bytes.present) }
     }
 
-    /// For requests of so many bytes.
+    /// Whether lanes should be used for `unread` bytes of requests.
     public func isWanted(unread: Int, at now: Instant) -> Bool {
         max(unread, bytes.former) >= turnBytesMin && now >= restsUntil
     }
 
-    /// Beside the loop, for lanes that have so many bytes unread. The largest lane is one thread's in any case.
+    /// How many helper threads to wake for lanes with these unread bytes. The largest lane needs a whole thread in any case.
     public func helpers(for unread: [Int], at now: Instant) -> Int {
         guard now >= aloneUntil else { return 0 }
         let lanes = unread.map { min($0, Self.laneBytesMax) }

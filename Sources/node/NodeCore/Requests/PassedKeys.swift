@@ -3,13 +3,14 @@
 import KVBase
 import ShardCore
 
-/// Knows keys by a few bits of their hash: a read may stay behind for another key's sake.
+/// The keys of the requests that a lane has left to the loop, whose later reads it must leave too. It keeps only a few bits of
+/// each hash, so it may report a key that it has not seen.
 public struct PassedKeys: Sendable {
     private static let wordCount = 128
 
-    /// Empty until the first.
+    /// The bit set, which is allocated with the first key.
     private var words: [UInt64] = []
-    /// One of them names its keys elsewhere.
+    /// Whether every key counts as included, because a skipped request had keys that are not tracked here.
     private var hasAll = false
 
     public init() {}

@@ -7,7 +7,7 @@ import ShardCore
 /// stale read between the two would report fields as missing that are much older than the replica's
 /// state.
 public struct PendingConversions: Sendable {
-    /// Shards that were seen with records. For look-up only.
+    /// The shards that were seen to have records.
     private var filled: Set<ShardID> = []
 
     public init() {}

@@ -20,10 +20,10 @@ public struct PendingFullAcks: Sendable {
         }
     }
 
-    /// Twice as long as a router waits, unless it is told otherwise. It keeps the bytes of a write until then.
+    /// How long a response is held: twice as long as a router waits by default.
     public static let patience = Nanoseconds.seconds(10)
 
-    /// In the order of the log.
+    /// The held responses, in log order.
     private var waiting: [(index: LogIndex, since: Instant, answer: Outcome)] = []
 
     /// A write was refused or timed out since the last `recordAllVotersPresent`. Repair then awaits no node.

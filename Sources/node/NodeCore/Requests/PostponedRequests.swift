@@ -3,13 +3,13 @@
 import KVBase
 import ShardCore
 
-/// Requests of one connection whose answers are too many bytes for now, in their order. What comes for a
-/// key of one of them waits behind it; everything else passes.
+/// The requests of one connection that wait until their responses fit, in order. A later request for one of their keys waits
+/// behind them, and all others pass.
 public struct PostponedRequests: Sendable {
     private typealias Request = (operation: Bytes, waiter: Waiter, key: UInt64)
 
     private var requests: [Request] = []
-    /// Requests before this position are taken; cut off now and then.
+    /// The requests before this index are done, and are removed in batches.
     private var head = 0
     private static let slackMax = 1_024
     /// How many wait for each key, by its hash.
@@ -20,7 +20,7 @@ public struct PostponedRequests: Sendable {
 
     public init() {}
 
-    /// An estimate.
+    /// An estimate of the memory that the requests use.
     public var memoryBytes: Int { operationBytes + count * Self.overheadBytes }
 
     public var isEmpty: Bool { head == requests.count }
@@ -35,7 +35,7 @@ public struct PostponedRequests: Sendable {
         requests.append(admit(operation, waiter))
     }
 
-    /// For one that came before all that wait here for its key.
+    /// Inserts a request that arrived before all waiting requests for its key.
     public mutating func prepend(_ operation: Bytes, _ waiter: Waiter) {
         let request = operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)

@@ -11,7 +11,7 @@ public struct ReadAdmission: Sendable {
         case follower
         /// Still the leader, but without a lease and unable to propose, as during a transfer.
         case suspendedLeader
-        /// Has no lease, but can ask a majority.
+        /// The replica leads without a lease, but can ask a majority.
         case leader
         case leaseholder(canPropose: Bool)
     }
@@ -21,7 +21,7 @@ public struct ReadAdmission: Sendable {
         case now(OwnedShard)
         /// May have to wait: for earlier requests, for the shard's former owner or, without a lease, for a majority.
         case ordered(isLeased: Bool)
-        /// From the applied state, if that is recent enough.
+        /// The read is served from the applied state, if that is recent enough.
         case stale
         case notLeader
     }

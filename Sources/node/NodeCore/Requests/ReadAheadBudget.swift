@@ -1,7 +1,6 @@
 // How much is gathered for one round of reading ahead.
 
-/// Admits requests or entries whole, for each is carried out in one go. One that is larger than a round gets a round
-/// of its own.
+/// Limits one round of read-ahead. It admits requests or entries whole, and one that exceeds a round gets a round to itself.
 public struct ReadAheadBudget {
     /// So many bytes of keys count as one key: they are copied and hashed.
     static let keyBytes = 4 << 10
@@ -13,7 +12,7 @@ public struct ReadAheadBudget {
 
     public var isSpent: Bool { left <= 0 }
 
-    /// Takes the next one, which reads so many keys of so many bytes in so many steps. Once it has refused one it is spent.
+    /// Admits the next request or entry if its keys, bytes and steps fit. After one refusal the budget is spent.
     public mutating func admit(keys: Int, bytes: Int, steps: Int = 1) -> Bool {
         defer { isUntouched = false }
         left -= max(1, steps, keys, bytes / Self.keyBytes)

@@ -15,31 +15,31 @@ import ShardCore
 /// one even if the leadership ends before it is reached: whatever was acknowledged when the read came
 /// lies before it in the log.
 public struct RequestQueue: Sendable {
-    /// Most operation bytes in one log entry, but for a single larger operation.
+    /// The most operation bytes in one log entry, except for a single larger operation.
     public static let entryBytes = 256 << 10
-    /// Most operations in one, but for a single larger transaction. It is applied in one go, and each may have to read
-    /// from the disk.
+    /// The most operations in one entry, except for a single larger transaction. Each may read from the disk while it is
+    /// applied.
     public static let entryOperationsMax = 256
     /// Most bytes of writes that wait for the end of a turn.
     public static let unloggedBytesMax = 64 << 20
-    /// About how many bytes of answers may ride in one batch.
+    /// The approximate limit for the response bytes of the reads in one batch.
     public static let responseBytesMax = 4 << 20
     private static let recordBytesMax = Limits.valueBytesMax + 64
     private static let slotCount = 4_096
 
     /// Where a read is answered.
     public enum ReadPlace: Sendable {
-        /// No write of its key is under way: now.
+        /// No write of the key is pending, so the read is served now.
         case now
-        /// At its place in a batch.
+        /// The read is queued in a batch.
         case taken
-        /// It has to come again: its batch has enough answers to give.
+        /// The read must be retried, because its batch has too many response bytes.
         case full
     }
 
     /// A read of one key.
     public struct Read: Sendable {
-        /// So many operations of its batch come before it.
+        /// The number of operations in its batch that precede the read.
         public var index: Int
         public var waiter: Waiter
         public var operation: Bytes
@@ -47,35 +47,35 @@ public struct RequestQueue: Sendable {
 
     /// The operations of one log entry, who waits for them, and the reads between them.
     public struct Batch: Sendable {
-        /// Handed out when the batch is proposed.
+        /// The encoded operations, which `takePayload` removes when the batch is proposed.
         fileprivate var payload = ByteWriter()
-        /// In the order of the operations, one for each.
+        /// One waiter per operation, in order.
         public fileprivate(set) var waiters: [Waiter] = []
-        /// In the order of their places.
+        /// The reads between the operations, in order.
         public fileprivate(set) var reads: [Read] = []
         /// Controllers that wait for the entry itself to be committed.
         public fileprivate(set) var marks: [Waiter] = []
-        /// Most bytes with which `reads` are answered, and updates that tell what was there.
+        /// An upper bound for the response bytes of `reads`, and of updates that return the previous value.
         fileprivate var responseBytes = 0
         /// The bytes of records that updates read and rewrite, beside what `payload` has.
         fileprivate var recordBytes = 0
-        /// As `count`, with a transaction for as many as it names records.
+        /// Like `count`, but a transaction counts once for each record that it names.
         fileprivate var recordCount = 0
-        /// Its entry; meaningful once it is logged.
+        /// The position of the batch's entry, once it is logged.
         public fileprivate(set) var position = LogPosition()
         public fileprivate(set) var proposed = Instant.origin
         /// The sequencer of its first operation, once that is known.
         fileprivate var base = Sequencer.zero
-        /// Writes that the leader may answer alone, and has not.
+        /// The number of writes that the leader may acknowledge alone and has not acknowledged yet.
         fileprivate var aloneCount = 0
-        /// Something in it may change shards.
+        /// Whether the batch has a command that may change shards.
         fileprivate var hasOwn = false
         /// Its writes were admitted before a batch with `hasOwn` was applied, so applying may reject them.
         fileprivate var isAdmissionOutdated = false
 
         public var count: Int { waiters.count }
 
-        /// What applying it goes through.
+        /// The bytes that applying the batch reads and writes.
         fileprivate var workBytes: Int { payload.count + recordBytes }
 
         fileprivate mutating func append(
@@ -123,27 +123,27 @@ public struct RequestQueue: Sendable {
     /// What becomes of an update.
     public enum UpdatePlace: Sendable {
         case taken
-        /// It has to come again: enough answers are on their way.
+        /// The update must be retried, because too many response bytes are pending.
         case full
-        /// Too much waits to be logged.
+        /// The update is refused, because too many bytes wait to be logged.
         case refused
     }
 
-    /// What an entry means for those who wait.
+    /// The batches whose outcome a committed entry decides.
     public struct Settlement: Sendable {
         /// The batch that the entry holds.
         public var applied: Batch?
-        /// Were not applied and never will be.
+        /// The batches whose entries were replaced, so that they will never be applied.
         public var replaced: [Batch] = []
         /// A snapshot passed over their entries, so their outcome is unknown.
         public var unknown: [Batch] = []
     }
 
-    /// How long writes may make a record.
+    /// A bound on the size that pending writes may give a record.
     private struct Reach {
         /// The size of the largest write among those that rewrite the record.
         var written: UInt32 = 0
-        /// By which the others make it longer, all together.
+        /// The total number of bytes that the other writes may add.
         var growth: UInt32 = 0
 
         init(written: Int = 0, growth: Int = 0) {
@@ -156,7 +156,7 @@ public struct RequestQueue: Sendable {
             growth = min(growth + other.growth, UInt32(recordBytesMax))
         }
 
-        /// From so many bytes.
+        /// The largest size that a record of `present` bytes may reach.
         func size(from present: Int) -> Int {
             min(max(present, Int(written)) + Int(growth), recordBytesMax)
         }
@@ -164,30 +164,29 @@ public struct RequestQueue: Sendable {
 
     /// The writes under way to the keys of one slot.
     private struct Writes {
-        /// The number of the last batch with one.
+        /// The number of the last batch that writes to the slot.
         var last: UInt32
         var reach = Reach()
-        /// The reach of those from the batch `recentFrom` on: what `reach` falls to when that one is done.
+        /// The reach of the writes from batch `recentFrom` on, to which `reach` falls once the earlier ones are applied.
         var recent = Reach()
         var recentFrom: UInt32
 
         init(last: UInt32) { (self.last, recentFrom) = (last, last) }
     }
 
-    /// The oldest first. Those before `head` are done, and cut off now and then.
+    /// The batches, oldest first. Those before `head` are done, and are removed from time to time.
     private var batches: [Batch] = []
     private var head = 0
-    /// The first that is in no log yet.
+    /// The index of the first batch that is not logged yet.
     private var firstUnlogged = 0
     /// The number of `batches[0]`; numbers rise by one from batch to batch, and wrap around.
     private var firstNumber: UInt32 = 0
-    /// By the hash of a key: what is written to it, or to another key of that slot. A read may ride for
-    /// another key's sake, and never misses a write of its own. Empty until the first write: most replicas
-    /// follow.
+    /// The pending writes per slot of key hashes. A read may wait for another key of its slot, but never misses a write of its
+    /// own. It is allocated with the first write, since most replicas are followers.
     private var writes: [Writes] = []
     /// Bytes of the writes that are in no log yet.
     public private(set) var unloggedBytes = 0
-    /// The count covers all batches.
+    /// The sum of `aloneCount` over all batches.
     private var aloneCount = 0
 
     public init() {}
@@ -207,8 +206,8 @@ public struct RequestQueue: Sendable {
 
     // MARK: Coming
 
-    /// Takes a write; `keyHash` is nil for commands, which no read waits for. False: too much
-    /// waits. `recordBytes`: of records that it reads and rewrites. `recordCount`: that it names.
+    /// Queues a write, or returns false if too many bytes wait. `keyHash` is nil for commands, which no read waits for.
+    /// `recordBytes` is the size of the records that it rewrites, and `recordCount` the number that it names.
     public mutating func write(
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, _ waiter: Waiter,
         recordBytes: Int = 0, recordCount: Int = 1
@@ -233,7 +232,7 @@ public struct RequestQueue: Sendable {
         return true
     }
 
-    /// Takes a command that gets an entry to itself. False: too much waits.
+    /// Queues a command that gets an entry to itself. Returns false if too many bytes wait.
     public mutating func writeAlone(_ command: UnsafeRawBufferPointer, _ waiter: Waiter) -> Bool {
         write(command, keyHash: nil, waiter, recordCount: Self.entryOperationsMax + 1)
     }
@@ -262,7 +261,7 @@ public struct RequestQueue: Sendable {
         if let waiter { batches[batches.count - 1].marks.append(waiter) }
     }
 
-    /// Takes an update or a transaction with the records that it depends on.
+    /// Queues an update or a transaction. `subjects` are the records that it depends on.
     public mutating func update(
         _ operation: UnsafeRawBufferPointer, _ subjects: [Subject], _ waiter: Waiter,
         recordCount: Int = 1
@@ -289,7 +288,7 @@ public struct RequestQueue: Sendable {
         return .taken
     }
 
-    /// Writes under way may make the record longer than it is now.
+    /// The largest size that the record may have after the pending writes.
     private func size(of subject: Subject) -> Int {
         guard lastWriter(subject.keyHash) != nil else { return subject.presentBytes }
         return writes[Self.slot(subject.keyHash)].reach.size(from: subject.presentBytes)
@@ -297,7 +296,7 @@ public struct RequestQueue: Sendable {
 
     private var answersUnderWay: Int { batches[head...].reduce(0) { $0 + $1.responseBytes } }
 
-    /// The newest batch writes to a key of the slot.
+    /// Records that the newest batch writes to a key of the slot.
     private mutating func extendReach(_ reach: Reach, in slot: Int) {
         if writes.isEmpty {
             writes = Array(repeating: Writes(last: firstNumber &- 1), count: Self.slotCount)
@@ -315,8 +314,7 @@ public struct RequestQueue: Sendable {
         writes[slot] = known
     }
 
-    /// Takes a read if a write of its key is under way. `presentBytes`: of the record as it is now, which
-    /// the writes in front of the read may leave as it is.
+    /// Queues a read if a write of its key is pending. `presentBytes` is the record's current size.
     public mutating func read(
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
     ) -> ReadPlace {
@@ -328,7 +326,7 @@ public struct RequestQueue: Sendable {
         return .taken
     }
 
-    /// Takes a read of several keys, behind the last pending write to any of them.
+    /// Queues a read of several keys behind the last pending write to any of them.
     public mutating func read(
         _ operation: UnsafeRawBufferPointer, of subjects: [Subject], _ waiter: Waiter
     ) -> ReadPlace {
@@ -360,8 +358,7 @@ public struct RequestQueue: Sendable {
         return position(of: writes[Self.slot(keyHash)].last)
     }
 
-    /// Nil for a batch that is done. One that was refused shares its number with the next, and numbers wrap
-    /// around: a read may wait without need.
+    /// The index of the batch with this number, or nil if it is done. Numbers are reused, so a read may wait without need.
     private func position(of number: UInt32) -> Int? {
         let index = Int(number &- firstNumber)
         return index >= head && index < batches.count ? index : nil
@@ -382,7 +379,7 @@ public struct RequestQueue: Sendable {
         return batches[index].takePayload(base: base)
     }
 
-    /// All of `unlogged` are in the log, one after the other from `first` on.
+    /// Records that all `unlogged` batches are in the log, in consecutive entries from `first` on.
     public mutating func didLog(from first: LogPosition, at now: Instant) {
         var index = first.index
         while firstUnlogged < batches.count {
@@ -459,14 +456,14 @@ public struct RequestQueue: Sendable {
         return settlement
     }
 
-    /// Takes out what was logged and is not settled.
+    /// Removes and returns the batches that are logged but not settled.
     public mutating func removeLogged() -> [Batch] {
         var removed: [Batch] = []
         while hasLogged { removed.append(removeFirst()) }
         return removed
     }
 
-    /// Takes out what is in no log.
+    /// Removes and returns the batches that are not logged yet.
     public mutating func removeUnlogged() -> [Batch] {
         let removed = Array(unlogged)
         for batch in removed { aloneCount -= batch.aloneCount }

@@ -4,21 +4,21 @@
 import KVBase
 import ShardCore
 
-/// Kept by every replica as it applies its log, in memory only.
+/// Remembers recent writes, so that a router can ask a new leader what became of those that it sent to the former one. Every
+/// replica keeps this in memory as it applies its log.
 ///
-/// A write may be logged in one term (`RequestNumber.leaderTerm`). Once a leader of a later term has applied
-/// an entry of its own, what it does not find in its log will never take effect. It may also have forgotten
-/// the write, or never have applied it by itself; then it says that it does not know.
+/// A write can be logged in only one term (`RequestNumber.leaderTerm`). Once a later leader has applied an entry of its own, a
+/// write that is not in its log will never take effect. If it may have forgotten the write, it reports the outcome as unknown.
 public struct SettledWrites: Sendable {
-    /// How a write ended for good that a former leader had logged and this one applied.
+    /// The final outcome of a write that a former leader logged and this one applied.
     public struct Outcome: Sendable {
-        /// Its condition did not hold.
+        /// The error, if the write's condition did not hold.
         public var error: DatabaseError?
         public var found: Bool
         public var sequencer: Sequencer
         /// The response of an update or a transaction.
         public var response: Bytes
-        /// What reads in front of it have to see; nil when that is not known.
+        /// The record that reads before the write must see; nil if it is not known.
         public var previous: PreviousRecord?
 
         public init(
@@ -35,11 +35,11 @@ public struct SettledWrites: Sendable {
 
     /// The record of a key before a write.
     public struct PreviousRecord: Sendable {
-        /// `.zero`: there was none.
+        /// The record's sequencer, or `.zero` if there was no record.
         public var sequencer: Sequencer
-        /// As `look` answers it.
+        /// The value in the format of a response to `look`.
         public var value: Bytes
-        /// So many bytes of that stand in front of what `get` answers.
+        /// The number of bytes of `value` that precede the response to `get`.
         public var headByteCount: Int
 
         public init(sequencer: Sequencer, value: Bytes, headByteCount: Int = 1) {
@@ -50,13 +50,13 @@ public struct SettledWrites: Sendable {
     }
 
     public enum Fate: Sendable {
-        /// It took no effect and never will: it may be sent again.
+        /// The write took no effect and never will, so it may be sent again.
         case never
         case ended(Outcome)
         case unknown
     }
 
-    /// A write, whatever the term.
+    /// Identifies a write independently of its term.
     private struct Name: Hashable {
         var router: UInt64
         var serial: UInt32
@@ -64,13 +64,13 @@ public struct SettledWrites: Sendable {
 
     /// Most writes in each of the two lists: those of a second under full load.
     private static let countMax = 32_768
-    /// How many are remembered however old they are.
+    /// This many writes are remembered however old they are.
     private static let countKept = 1_024
-    /// Each start of a router counts as a new one.
+    /// The most routers that are tracked. Each start of a router counts as a new one.
     private static let routersMax = 4_096
     /// Most bytes of answers, and of records before writes.
     public static let outcomeBytesMax = 32 << 20
-    /// Twice as long as a router waits for an answer, unless it is told otherwise.
+    /// How long writes are remembered at least: twice as long as a router waits by default.
     public static let ageInterval = Nanoseconds.seconds(10)
 
     /// In the order of the log, without a gap from the first one on; `older` comes before `recent`.
@@ -79,15 +79,15 @@ public struct SettledWrites: Sendable {
     /// By router: the serial of its last write that was dropped from the lists. All its later writes are in them, so
     /// a busy router does not cost a quiet one its history. For look-up only.
     private var lastForgotten: [UInt64: UInt32] = [:]
-    /// The lists have every write of the routers that `lastForgotten` lacks.
+    /// Whether the lists have every write of the routers that `lastForgotten` lacks.
     private var isWhole: Bool
     private var outcomes: [Name: Outcome] = [:]
     private var outcomeBytes = 0
     private var agedAt = Instant.origin
-    /// They were there when `age` looked last.
+    /// Whether the stored outcomes already existed at the last aging.
     private var areOutcomesOld = false
 
-    /// `isWhole`: the replica has applied nothing yet.
+    /// `isWhole` must be true only if the replica has applied nothing yet.
     public init(isWhole: Bool) { self.isWhole = isWhole }
 
     /// Records, in log order, a write that took effect or failed its condition. Retryable

@@ -4,19 +4,18 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Answers that leave once a majority has confirmed that their replica led when they were asked for.
+/// Holds the responses to reads until a majority has confirmed that their replica led when they arrived.
 ///
-/// The value is read at once, or at its place between the writes of its key, so that the order of
-/// requests does not depend on when the majority speaks. A number stands here from `ask` until both the
-/// answer and the word of the majority are there.
+/// The value is read at once, or in order with the writes of its key, so that the order of requests does not depend on when the
+/// confirmation comes. A read is tracked from `ask` until it has both its response and its confirmation.
 public struct UnconfirmedResponses: Sendable {
-    /// What becomes of an answer.
+    /// What to do with a response that is ready.
     public enum Verdict: Sendable {
-        /// It leaves now.
+        /// Send it now.
         case send
-        /// It has to wait: `keep` it.
+        /// Pass it to `hold`, because the confirmation is still pending.
         case keep
-        /// The replica did not lead for sure: the read is to be repeated.
+        /// The leadership was not confirmed, so the read must be repeated.
         case refuse
     }
 
@@ -26,16 +25,16 @@ public struct UnconfirmedResponses: Sendable {
         case answered(Waiter, Bytes)
     }
 
-    /// Most bytes of answers that wait.
+    /// The limit for the total size of held responses.
     public static let bytesMax = 64 << 20
 
     private var reads: [UInt32: (group: GroupID, keyHash: UInt64, state: State)] = [:]
-    /// How many of them are for a key, by its hash; never 0.
+    /// The number of tracked reads per key hash; never 0.
     private var keys: [UInt64: Int] = [:]
-    /// And of a group.
+    /// The number of tracked reads per group; never 0.
     private var groups: [GroupID: Int] = [:]
     private var lastNumber: UInt32 = 0
-    /// The bytes of the answers that wait.
+    /// The total size of the held responses.
     public private(set) var byteCount = 0
 
     public init() {}
@@ -65,7 +64,7 @@ public struct UnconfirmedResponses: Sendable {
         return .read(token: UInt64(lastNumber), isLeased ? .lease : .quorum)
     }
 
-    /// The read is about to be answered. But for `.keep` this ends it.
+    /// Decides what to do with the response to a read. Unless the verdict is `.keep`, the read is no longer tracked.
     public mutating func response(_ number: UInt32, isError: Bool) -> Verdict {
         guard let read = reads[number] else { return .send }
         if case .asked = read.state, !isError { return .keep }
@@ -88,17 +87,17 @@ public struct UnconfirmedResponses: Sendable {
         byteCount += response.count
     }
 
-    /// A majority has spoken. Returns the answer that was kept, if it is there.
+    /// Records the confirmation of a read, and returns its held response if it has one.
     public mutating func confirm(_ number: UInt32) -> (Waiter, Bytes)? { remove(number) }
 
-    /// No majority will speak. Returns whom to tell now.
+    /// Records that a read will not be confirmed. Returns its waiter if its response was already held.
     public mutating func refuse(_ number: UInt32) -> Waiter? {
         if case .answered = reads[number]?.state { return remove(number)?.0 }
         reads[number]?.state = .refused
         return nil
     }
 
-    /// The replica of `group` has ended. Returns whom to tell now.
+    /// Refuses all reads of a replica that has stopped, and returns the waiters whose responses were held.
     public mutating func refuseAll(of group: GroupID) -> [Waiter] {
         reads.filter { $0.value.group == group }.keys.sorted().compactMap { refuse($0) }
     }

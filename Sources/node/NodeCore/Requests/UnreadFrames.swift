@@ -2,18 +2,18 @@
 
 import KVBase
 
-/// What is left of the frames of one connection, in their order.
+/// The unread parts of one connection's request frames, in order.
 public struct UnreadFrames {
     /// Whether a frame is for groups with a leader, and when it came (`Waiter.received`).
     public typealias Label = (isLed: Bool, received: UInt32)
 
-    /// Twice what a router leaves unanswered at one node.
+    /// The limit for unread bytes: twice what a router leaves unanswered at one node.
     static let bytesMax = 128 << 20
-    /// Each takes about 100 bytes beside its content.
+    /// The limit for unread frames, each of which needs about 100 bytes beside its content.
     static let framesMax = 500_000
 
     private var frames: [(rest: ArraySlice<UInt8>, label: Label)] = []
-    /// Frames before it are read; cut off when they are half of all.
+    /// The frames before this index are read, and are removed when they are half of all.
     private var head = 0
     public private(set) var byteCount = 0
 
@@ -21,7 +21,7 @@ public struct UnreadFrames {
 
     public var isEmpty: Bool { byteCount == 0 }
 
-    /// `rest`: not empty.
+    /// Queues the unread rest of a frame, which must not be empty.
     public mutating func append(_ rest: UnsafeRawBufferPointer, _ label: Label)
         throws(DatabaseError)
     {
@@ -81,7 +81,7 @@ public struct UnreadFrames {
         return count
     }
 
-    /// Those that stay move up to the rest of the frame, which may be far too long to be moved in each round.
+    /// Moves the requests that stay next to the unread rest of the frame, which may be too long to move in each round.
     private mutating func keep(_ staying: [Range<Int>], ofFirst passed: Int, in index: Int) {
         var frame = exchange(&frames[index].rest, with: [])
         var start = passed

@@ -11,11 +11,11 @@ public struct Waiter: Sendable {
     public var token: UInt64
     /// When the request came, in microseconds of the loop's clock, cut to 32 bits.
     public var received: UInt32
-    /// What metrics count it as.
+    /// The kind under which metrics count the request.
     public var kind: RequestKind
     /// The acknowledgements that a write waits for.
     public var acks: WriteAcks
-    /// Its router knows that the leader has the write, and hears once more when a majority has it.
+    /// Whether the router has the leader's own acknowledgement, and gets a second one when a majority has the write.
     public var isTold = false
 
     public init(

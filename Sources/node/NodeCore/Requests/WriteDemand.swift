@@ -5,15 +5,15 @@ import ShardCore
 import ValueCore
 
 public struct WriteDemand: Hashable, Sendable {
-    /// It may add to what is stored.
+    /// Whether the write may increase the stored bytes.
     public var needsSpace = false
-    /// About how many bytes the record has afterwards if it is rewritten, whatever was there.
+    /// The approximate size of the record if the write replaces it.
     public var written = 0
-    /// How many more than before if what is there stays.
+    /// How many bytes the write may add to an existing record.
     public var growth = 0
-    /// The answer has values that were there.
+    /// Whether the response includes previous values.
     public var answersValue = false
-    /// Changes of single values.
+    /// The number of single values that the write changes.
     public var updateCount = 1
 
     public init() {}
@@ -23,7 +23,7 @@ public struct WriteDemand: Hashable, Sendable {
         if update.options.contains(.answersValue) { answersValue = true }
     }
 
-    /// An update of so many bytes to a value that is all of its record.
+    /// Adds an update of `byteCount` bytes to a value that is a whole record.
     fileprivate mutating func add(_ update: ValueUpdate, _ byteCount: Int) {
         add(update)
         if case .append = update.change {
@@ -35,14 +35,14 @@ public struct WriteDemand: Hashable, Sendable {
 }
 
 extension ValueUpdate {
-    /// Bytes that it may put in front of its own.
+    /// The padding that the update may insert before its own bytes.
     fileprivate var gap: Int {
         if case .overwrite(let offset, _) = change { Int(offset) } else { 0 }
     }
 }
 
 extension ClientOperation {
-    /// What it does or answers depends on the record that is there.
+    /// Whether the operation's effect or response depends on the stored record.
     public var dependsOnPrevious: Bool {
         switch code {
         case .put, .delete: !flags.isDisjoint(with: [.conditional, .wantsPrevious])
@@ -57,7 +57,7 @@ extension ClientOperation {
         return try FieldNames(value)
     }
 
-    /// It may add to what is stored. False for a malformed operation.
+    /// Whether the operation may increase the stored bytes. It is false for a malformed operation.
     public var needsSpace: Bool {
         guard code == .transact else { return (try? demand())?.needsSpace ?? false }
         var reader = ByteReader(value)

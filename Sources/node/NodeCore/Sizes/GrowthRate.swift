@@ -3,7 +3,7 @@
 /// A put does not look up the record that it replaces, so only a scan can tell inserts from overwrites. The median
 /// keeps one unusual segment, such as the end of a table that is appended to, from standing for all others.
 struct GrowthRate: Sendable {
-    /// Per `unit` writes; negative where records are deleted.
+    /// The change in size per `unit` writes, which is negative where records are deleted.
     struct Sample: Sendable {
         var bytes: Int
         var records: Int

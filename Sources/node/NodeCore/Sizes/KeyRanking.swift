@@ -6,7 +6,7 @@ import ValueCore
 
 public struct KeyRanking: Sendable {
     public struct Line: Equatable, Sendable {
-        /// With its key and kind.
+        /// The value, with its key and kind filled in.
         public var value: LargeValue
         /// In bytes per second; nil until the key was measured twice.
         public var growth: Int?
@@ -28,9 +28,9 @@ public struct KeyRanking: Sendable {
         init(_ value: LargeValue) { (shard, source) = (value.shard, value.source) }
     }
 
-    /// Growth is known for so many of the largest values.
+    /// Growth is tracked for this many of the largest values.
     public static let valuesMax = 1_000
-    /// For each of the two rankings.
+    /// The length of each of the two rankings.
     static let linesMax = 50
 
     private var history = SizeHistory<ID>()

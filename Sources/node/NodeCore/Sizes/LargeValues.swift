@@ -33,17 +33,17 @@ public struct LargeValue: Equatable, Sendable {
 public struct LargeValues: Sendable {
     private let countMax: Int
     private var first: LargeValue?
-    /// Nil while there is only one collection.
+    /// The last collection of the range; nil while there is only one.
     private var last: LargeValue?
     /// Unsorted, and fewer than twice `countMax`.
     private var complete: [LargeValue] = []
     /// A smaller value cannot be among the largest.
     private var threshold = LargeKeyLimits.valueBytesMin
 
-    /// The default is that of a segment.
+    /// The default of `countMax` is the one for a segment.
     public init(countMax: Int = 16) { self.countMax = countMax }
 
-    /// The largest first.
+    /// The largest values, in descending order of size.
     public var largest: [LargeValue] {
         all.filter { $0.bytes >= LargeKeyLimits.valueBytesMin }.sorted(by: LargeValue.precedes)
             .prefix(countMax)

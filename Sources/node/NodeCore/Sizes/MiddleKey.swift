@@ -3,12 +3,11 @@
 import KVBase
 import ShardCore
 
-/// Is told every record of a shard in order of key; knows at the end where half of the bytes lie
-/// below.
+/// Finds the key that halves a shard's bytes, from all its records in key order.
 ///
-/// Marks are set along the way, one in each *stride* of bytes; when there are too many, every other
-/// one is dropped and the stride doubled. So the nearest mark is at most a stride off, which is
-/// below 1/250 of all bytes, and one record more; in a HASH table one virtual range more.
+/// It sets one mark in each *stride* of bytes. When there are too many, every other one is dropped and the stride doubled. So
+/// the nearest mark is off by at most a stride, which is below 1/250 of all bytes, plus one record or, in a HASH table, one
+/// virtual range.
 public struct MiddleKey: Sendable {
     private static let marksMax = 512
     /// The limit for all marks together, so long keys leave fewer marks.
@@ -26,7 +25,7 @@ public struct MiddleKey: Sendable {
     private var markBytes = 0
     private var stride: UInt64
     private var nextMark: UInt64 = 1
-    /// Set while a cut is wanted: how the key of the record before begins.
+    /// The beginning of the previous record's key, kept while a cut is wanted.
     private var left: Bytes?
     private var total: UInt64 = 0
     /// The key of the newest record, and its bytes.
@@ -65,7 +64,7 @@ public struct MiddleKey: Sendable {
         return marks.min { distance($0) < distance($1) }
     }
 
-    /// Where the bytes lie.
+    /// How the bytes are distributed over the keys.
     public var spread: KeySpread {
         KeySpread(
             marks.lazy.map { ($0.cut, $0.below) }, greatest: last, own: lastBytes, of: total)

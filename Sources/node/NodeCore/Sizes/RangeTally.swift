@@ -5,14 +5,14 @@ import ShardCore
 import ValueCore
 
 struct RangeTally: Sendable {
-    /// Cuts are kept at about so many equal shares of the bytes.
+    /// Cuts are kept at the boundaries of about this many equal shares of the bytes.
     private static let shares: UInt64 = 16
 
     /// Keys, values and record overhead, tombstones included.
     var bytes: UInt64 = 0
     /// Without tombstones and pages; expired records count until they are removed.
     var records: UInt64 = 0
-    /// The earliest of any record or field.
+    /// The earliest deadline of any record or field.
     var deadline = Timestamp.never
     var hasDamagedRecord = false
     /// The lowest and highest routed key, truncated to `MiddleKey.keyBytesMax`. Meaningless without bytes.

@@ -4,8 +4,8 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Issued by `StoreSizes`, fed on any thread from an engine view taken before the next batch, and handed back.
-/// It may stop early: the rest of the segment then becomes a segment of its own.
+/// A scan of one segment of a shard. `StoreSizes` issues it, any thread feeds it from an engine view taken before the next
+/// batch, and it is then handed back. If it stops early, the rest becomes a segment of its own.
 public struct SegmentScan: Sendable {
     struct Piece: Sendable {
         var start: Bytes
@@ -13,7 +13,7 @@ public struct SegmentScan: Sendable {
         var large = LargeValues()
     }
 
-    /// Storage keys.
+    /// The range of storage keys to scan.
     public let range: KeyRange
     /// The storage key from which nothing was read; nil if the scan reached the end of `range`.
     public private(set) var stop: Bytes?

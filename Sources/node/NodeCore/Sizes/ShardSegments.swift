@@ -17,11 +17,11 @@ struct Segment: Sendable {
     var large = LargeValues()
     /// What an unfinished scan has left of the earlier figures. Negative once it has found more than those.
     var leftover = (bytes: 0, records: 0)
-    /// Since its last scan.
+    /// The number of writes since the segment's last scan.
     var writes = 0
     var writtenBytes = 0
 
-    /// As far as known.
+    /// The segment's size, as far as it is known.
     var bytes: Int { Int(tally.bytes) + leftover.bytes }
     var records: Int { Int(tally.records) + leftover.records }
 }
@@ -31,7 +31,7 @@ struct ShardSegments: Sendable {
     /// An estimate multiplies a segment by at most so much: more writes than that go to few hot keys.
     private static let growthMax = 4
 
-    /// Storage keys.
+    /// The shard's range of storage keys.
     let range: KeyRange
     private let partitioning: Partitioning
     private(set) var all: [Segment] = []

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Remembers only what the last `update` was given.
+/// Derives growth rates from successive sizes. It remembers only the items of the last `update`.
 public struct SizeHistory<ID: Hashable & Sendable>: Sendable {
     private struct Sample: Sendable {
         var bytes: Int
@@ -12,7 +12,6 @@ public struct SizeHistory<ID: Hashable & Sendable>: Sendable {
     /// Growth covers one to two of these, as the other figures of `kvctl load who` do.
     private static var period: Nanoseconds { .seconds(60) }
 
-    /// For look-up only.
     private var samples: [ID: (older: Sample, newer: Sample)] = [:]
 
     public init() {}

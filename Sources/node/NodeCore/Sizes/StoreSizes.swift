@@ -7,7 +7,7 @@ import ValueCore
 /// Decides what the size scan and counts have to read. All keys are storage keys. Empty, and free of cost, until `track`
 /// is first called, which only a leader does.
 public struct StoreSizes: Sendable {
-    /// News for the controller.
+    /// A result of the size scan that is to be reported to the controller.
     public struct Finding: Sendable {
         public var report: ShardReport
         /// The shard holds expired records or fields.
@@ -22,7 +22,7 @@ public struct StoreSizes: Sendable {
 
     /// One walk of the size scan over the stale segments of a shard, in key order.
     private struct Pass: Sendable {
-        /// Nil at the end.
+        /// The key at which the pass continues; nil at the end.
         var cursor: Bytes?
         var ticks = 0
         /// The last scan was out of order.
@@ -36,7 +36,7 @@ public struct StoreSizes: Sendable {
         var segments: ShardSegments
         var needsPass = true
         var pass: Pass?
-        /// As of the last pass.
+        /// The earliest deadline that the last pass found.
         var deadline = Timestamp.never
         /// The last pass found a deadline, or one was written since.
         var hasDeadlines = false
@@ -45,7 +45,7 @@ public struct StoreSizes: Sendable {
         var isNewPart = false
         /// Cut from a shard that was counted, so that it lacks only the segment with the cut.
         var hasInheritedCount = false
-        /// Since the last tick.
+        /// Whether the shard was written since the last tick.
         var wasWritten = false
         /// The figures predate this replica's leadership, until a pass has ended or none is needed.
         var isOutdated = false
@@ -73,17 +73,16 @@ public struct StoreSizes: Sendable {
 
     private let segmentBytesMin: Int
     private let bytesPerKeyByte: Int
-    /// In key order.
+    /// The tracked shards, in key order.
     private var entries: [Entry] = []
     private var tracksCurrentShards = false
-    /// Rises with every change.
+    /// A counter that rises with every change to the store.
     public private(set) var version: UInt64 = 0
     private var time = Timestamp(milliseconds: 0)
     private var followerTicks = 0
     private var knownBytes = 0
     /// The entry that was served last.
     private var turn = 0
-    /// For look-up only.
     private var growth: [TableID: GrowthRate] = [:]
     private var findings: [Finding] = []
     private var expiringWrites = SweepWork()
@@ -106,7 +105,7 @@ public struct StoreSizes: Sendable {
 
     // MARK: Changes
 
-    /// A put, or with nil a delete.
+    /// Records a put, or a delete if `value` is nil.
     public mutating func recordWrite(to key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?)
     {
         guard let index = index(of: key) else { return }

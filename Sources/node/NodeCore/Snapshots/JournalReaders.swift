@@ -4,9 +4,9 @@ import KVBase
 import ReplicationCore
 
 public struct JournalReaders: Sendable {
-    /// For a target that has stored no progress, or is not a member.
+    /// How long the journal is kept for a silent target that has stored no progress, or is not a member.
     private static let briefPatience = Nanoseconds.seconds(30)
-    /// Otherwise: enough for a reboot, or as long as the snapshot transfer has taken if that is longer.
+    /// For other targets it is kept long enough for a reboot, or as long as the transfer has taken if that is longer.
     private static let patienceMin = Nanoseconds.seconds(15 * 60)
 
     private struct Reader {

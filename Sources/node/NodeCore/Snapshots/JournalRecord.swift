@@ -59,13 +59,13 @@ public struct JournalHeader: Sendable {
 }
 
 extension ByteWriter {
-    /// Takes a storage key.
+    /// Appends a changed storage key to a journal record.
     public mutating func write(changedKey key: UnsafeRawBufferPointer) {
         write(UnsafeRawBufferPointer(rebasing: key[StorageLayout.storeByteCount...]))
         write(Bytes?.none)
     }
 
-    /// Takes storage keys. Precondition: the range has an end.
+    /// Appends a changed range of storage keys. Precondition: the range has an end.
     public mutating func write(changedRange range: KeyRange) { write(range.withoutStore) }
 }
 

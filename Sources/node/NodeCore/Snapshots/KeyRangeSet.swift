@@ -23,7 +23,7 @@ public struct KeyRangeSet: Hashable, Sendable {
 
     public var isEmpty: Bool { bounds.isEmpty }
 
-    /// Disjoint and ascending.
+    /// The ranges, disjoint and in ascending order.
     public var ranges: [KeyRange] {
         stride(from: 0, to: bounds.count, by: 2).map {
             KeyRange(start: bounds[$0], end: bounds[$0 + 1])

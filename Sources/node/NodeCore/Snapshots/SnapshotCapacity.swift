@@ -6,7 +6,7 @@ import ShardCore
 public struct SnapshotCapacity: Sendable {
     public enum Verdict: Sendable { case fits, fitsWithoutOldRecords, doesNotFit }
 
-    /// For the rest of the copy.
+    /// The space that the rest of the copy needs.
     public var neededBytes: UInt64 = 0
     /// The free space of the file system.
     public var freeBytes: UInt64 = 0
@@ -33,7 +33,7 @@ public struct SnapshotCapacity: Sendable {
 
 /// Decides, lease by lease, whether a snapshot transfer copies, waits, or first drops the replica's old records.
 public struct SnapshotAdmission: Sendable {
-    /// Asked for even when the estimate of the group's size is used up.
+    /// The least space that a copy asks for, even when it has outgrown the estimate of the group's size.
     private static let neededBytesMin: UInt64 = 1 << 20
     /// A shorter lack of room, as during a compaction, costs no records.
     private static let dropAfter = Nanoseconds.seconds(3)

@@ -8,7 +8,7 @@ extension SnapshotLease {
     public struct Follower: Sendable {
         var member: Member
         var match: LogIndex
-        /// Since the last heartbeat that it has answered.
+        /// The time since the last heartbeat that the follower has answered.
         var silence: Nanoseconds
 
         public init(member: Member, match: LogIndex, silence: Nanoseconds) {

@@ -8,9 +8,9 @@ public struct SnapshotOrder: Sendable {
 
     /// A suspect replica asks for no snapshot transfer before then.
     public private(set) var resyncDue = Instant.origin
-    /// Without one the copy is dormant, and the replica goes on with its old records.
+    /// The current lease. Without one the copy is paused, and the replica goes on with its old records.
     public private(set) var current: (lease: SnapshotLease, leader: NodeID, heard: Instant)?
-    /// Repetitions of that lease may still be on their way.
+    /// The last fulfilled lease, kept because repetitions of it may still arrive.
     private var finished: (lease: UInt64, position: LogPosition)?
 
     public init() {}

@@ -3,8 +3,8 @@
 import KVBase
 import ReplicationCore
 
-/// One pull at a time runs beside one step at a time. After a crash between any two steps, a new plan continues
-/// from the progress that was stored last.
+/// Decides the steps that write a pulled snapshot. One pull at a time runs beside one step at a time. After a crash between any
+/// two steps, a new plan continues from the progress that was stored last.
 public struct SnapshotPlan<Block> {
     public enum Step {
         case store(SnapshotPullProgress)
@@ -20,7 +20,7 @@ public struct SnapshotPlan<Block> {
         var after: SnapshotPullProgress
         var cleared: KeyRangeSet
         var byteCount = 0
-        /// Comes with the last answer of the snapshot transfer.
+        /// The group's state, which comes with the last response of the transfer.
         var state: GroupState?
 
         mutating func append(_ next: Responses) {
@@ -29,7 +29,7 @@ public struct SnapshotPlan<Block> {
         }
     }
 
-    /// Includes answers that are not durable yet.
+    /// The progress of all responses, including those that are not durable yet.
     public private(set) var pulled: SnapshotPullProgress
     public private(set) var stored: SnapshotPullProgress
     /// What remains to write the oldest slice. The first one is under way or next.
@@ -94,7 +94,7 @@ public struct SnapshotPlan<Block> {
         if isComplete || endsRound || open.byteCount >= sliceBytes { closeSlice() }
     }
 
-    /// For a pause too, so that what was pulled becomes durable.
+    /// Closes the open slice. A pause calls this too, so that what was pulled becomes durable.
     public mutating func closeSlice() {
         slices.close()
         planSteps()

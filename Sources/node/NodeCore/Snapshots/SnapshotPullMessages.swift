@@ -33,9 +33,9 @@ public struct SnapshotQuery: Sendable {
     }
 }
 
-/// Follows the records of a pull.
+/// The summary that follows the records of a snapshot pull.
 public struct SnapshotResponse: Sendable {
-    /// Raw values are on the wire.
+    /// The outcome of a pull. Its raw values are part of the wire format.
     public enum Kind: UInt8, Sendable {
         case scan, changes
         /// The source has not applied `SnapshotQuery.oldestView` yet.
@@ -45,9 +45,9 @@ public struct SnapshotResponse: Sendable {
     }
 
     public var kind: Kind
-    /// Once the records are ingested. Ranges that have become missing are to be cleared first.
+    /// The progress once the records are ingested. Ranges that have become missing must be cleared first.
     public var progress: SnapshotPullProgress
-    /// Only in the last answer.
+    /// The group's state, which only the last response has.
     public var state: GroupState?
 
     public func encoded() -> Bytes {
@@ -81,17 +81,17 @@ public struct SnapshotLease: Hashable, Sendable {
     public static let interval = Nanoseconds.milliseconds(250)
     public static let duration = Nanoseconds.seconds(10)
 
-    /// New each time the leader finds that its log cannot serve the target.
+    /// The lease's id, which is new each time the leader finds that its log cannot serve the target.
     public var id: UInt64 = 0
     public var leader = ReplicaID.none
     public var term = Term.none
-    /// `SnapshotQuery.floor`.
+    /// The oldest view that the leader's log can continue (`SnapshotQuery.floor`).
     public var floor = LogIndex.none
     /// Followers that respond and are up to date.
     public var followers: [NodeID] = []
     /// Estimated disk space of a replica.
     public var groupBytes: UInt64 = 0
-    /// Otherwise the leader has yet to count some shards.
+    /// Whether `groupBytes` covers all shards. Otherwise the leader has yet to count some.
     public var isSizeComplete = false
     public var isPaused = false
     /// A majority responds and is up to date without the target.
@@ -108,7 +108,7 @@ public enum SnapshotNotice: Hashable, Sendable {
     case lease(SnapshotLease)
     /// The target's answer to a lease. `view`: the snapshot will not be older.
     case progress(lease: UInt64, view: LogIndex, bytes: UInt64)
-    /// The answer instead, once the target needs only the entries after `position`.
+    /// The target's response to a lease once it needs only the entries after `position`.
     case done(lease: UInt64, position: LogPosition)
     /// To all other members. `.none`: the target has stored no position yet.
     case keepJournal(after: LogIndex)

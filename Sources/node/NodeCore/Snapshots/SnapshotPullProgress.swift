@@ -20,11 +20,11 @@ public struct SnapshotPullProgress: Hashable, Sendable {
     /// The records of all tables.
     public static let allKeys = KeyRangeSet([StorageLayout.records(StoreID(0)).withoutStore])
 
-    /// `.none` before the first answer.
+    /// The log index from which changes are still to be sent; `.none` before the first response.
     public internal(set) var position = LogIndex.none
     public internal(set) var round: Round?
     public internal(set) var newestView = LogPosition()
-    /// Still to be scanned.
+    /// The key ranges that are still to be scanned.
     public internal(set) var missing = Self.allKeys
     /// Covers the tombstones that were sent. A source may have swept its own by the end of the snapshot transfer.
     public internal(set) var tombstones = KeyRangeSet()

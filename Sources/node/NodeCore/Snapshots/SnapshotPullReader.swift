@@ -29,7 +29,7 @@ public struct SnapshotPullReader {
         public var burstBytes: UInt64 = 16 << 20
         /// Memory for the keys of a round. Each of its pulls collects and sorts them again.
         public var roundBytes = 4 << 20
-        /// For each set of ranges in the progress, which must fit in a frame.
+        /// The size limit for each set of ranges in the progress, which must fit in a frame.
         public var rangeBytes = 3 << 20
 
         public init() {}
@@ -97,7 +97,7 @@ public struct SnapshotPullReader {
 
     private struct Sent {
         var bytes = 0
-        /// From the first to the last one.
+        /// The range from the first tombstone that was sent to the last.
         var tombstones = KeyRange(start: [], end: [])
     }
 

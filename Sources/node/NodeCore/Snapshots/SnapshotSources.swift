@@ -6,7 +6,6 @@ public struct SnapshotSources: Sendable {
     /// A follower that is only a little behind fails for less than this.
     private static let patience = Nanoseconds.seconds(3)
 
-    /// For look-up only.
     private var failures: [NodeID: (until: Instant, delay: Nanoseconds)] = [:]
     private var last = NodeID.none
     private var failingSince: Instant?

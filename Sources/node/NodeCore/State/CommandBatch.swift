@@ -4,7 +4,7 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// One step of an entry, where it lies.
+/// One operation of a log entry, decoded in place.
 public enum LoggedStep {
     /// A put or delete of a client.
     case write(ClientOperation)
@@ -60,7 +60,7 @@ public struct CommandBatch {
 }
 
 extension LogEntry {
-    /// Whether it puts or imports a record: what else a log holds takes next to no room, or makes some.
+    /// Whether the entry puts or imports a record. All other entries use almost no space, or free some.
     public var addsRecords: Bool {
         guard kind == .command else { return false }
         return payload.withUnsafeBytes { payload in

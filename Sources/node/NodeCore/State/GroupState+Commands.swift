@@ -14,7 +14,7 @@ public struct CommandEffect: Hashable, Sendable {
     public var flushed: OwnedShard?
     /// After a fence: the floor for the new owner.
     public var floor: Sequencer = .zero
-    /// The shard that was taken in by its neighbour: what is known of it means nothing any more.
+    /// The shard that its neighbour has absorbed, whose size figures are now obsolete.
     public var absorbed: ShardID?
     /// The shard whose records are to be digested as they are behind this command's entry.
     public var verified: OwnedShard?
@@ -64,7 +64,7 @@ extension GroupState {
         return CommandEffect()
     }
 
-    /// During a move, the former owner has records that the copy or a reversal would bring back.
+    /// Returns the shard if it may be flushed. During a move, the copy or a reversal would bring records back.
     public func flushable(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         let held = try owned(id, epoch)
         guard held.phase == .owned else {

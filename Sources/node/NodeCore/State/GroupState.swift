@@ -4,12 +4,12 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Changes only by applying log entries in order, so it is the same on every replica at the same
-/// index. Decides whether an operation may touch a record; reads and writes no record itself.
+/// The replicated state of a group: its membership and shards. It changes only by applying log entries in order, so it is the
+/// same on every replica at the same index. It decides whether an operation may touch a record, but accesses none.
 public struct GroupState: Sendable {
-    /// Everything up to here is applied.
+    /// The position of the last applied entry.
     public var applied: LogPosition
-    /// In force at `applied`.
+    /// The membership as of `applied`.
     public var membership: Membership
     /// The highest sequencer applied; a new leader's clock starts above it.
     public var floor: Sequencer
@@ -21,7 +21,7 @@ public struct GroupState: Sendable {
     struct ReleasedShard: Hashable, Sendable {
         var shard: ShardID
         var epoch: Epoch
-        /// The neighbour that took it in; `.none` when another group took it over.
+        /// The neighbour that absorbed the shard; `.none` if another group took it over.
         var into = ShardID.none
     }
 
@@ -45,7 +45,7 @@ public struct GroupState: Sendable {
         return try owned(id, epoch)
     }
 
-    /// Its shards, as others are told of them.
+    /// The group's shards, in the form in which they are reported to controllers.
     public var inventories: [ShardInventory] {
         shards.elements.map { held in
             let standing: ShardStanding =
@@ -153,9 +153,8 @@ public struct GroupState: Sendable {
         )
     }
 
-    /// Why a leader does not log a command, or nil: it would add a shard to a group that is full. Applying it
-    /// refuses long bounds only, which leaves room for short ones on top, more than a frame has. `held`: the
-    /// `byteCount` as it was last.
+    /// Returns why a leader must not log a command that would add a shard to a full group, or nil. Applying refuses only long
+    /// bounds, which would let short ones grow the state beyond a frame. `held` is the last `byteCount`.
     public func objection(to command: LogCommand, held: Int) -> DatabaseError? {
         let added: Int? =
             switch command {

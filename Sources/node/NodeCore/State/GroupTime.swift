@@ -10,14 +10,14 @@ extension GroupState {
     public func time(of sequencer: Sequencer) -> Timestamp { Timestamp(max(floor, sequencer)) }
 }
 
-/// For a leader that reads between two entries of its log.
+/// The times by which a leader judges deadlines when it reads between two entries of its log.
 public struct ReadTime: Sendable {
     public enum Standing: Sendable {
         case there
         /// It has expired for good: every later leader knows that too.
         case over
-        /// By this leader's clock alone. The next one's may be behind: no client may be told before an entry of the
-        /// log has passed the deadline.
+        /// It has expired by this leader's clock alone. The next leader's may be behind, so no client may see the expiry until
+        /// a log entry has passed the deadline.
         case ending
     }
 
@@ -25,21 +25,20 @@ public struct ReadTime: Sendable {
     private let group: Timestamp
     private let present: Timestamp
 
-    /// `floor`: of the group. `clock`: by which records are dated now, in nanoseconds since 1970.
+    /// `floor` is the group's sequencer floor. `clock` is the node's wall clock, in nanoseconds since 1970.
     public init(floor: Sequencer, clock: UInt64) {
         group = Timestamp(floor)
         present = max(group, Timestamp(milliseconds: clock / 1_000_000))
     }
 
-    /// By the group's time or the leader's clock.
+    /// Whether the deadline has passed by the group's time or by the leader's clock.
     func hasPassed(_ deadline: Timestamp) -> Bool { present > deadline }
 
     public func standing(of value: StoredValue) -> Standing {
         value.isOver(at: group) ? .over : value.isOver(at: present) ? .ending : .there
     }
 
-    /// The same for a read that wants these fields, should it be an inline hash: with those that
-    /// are there. One of them may be ending alone.
+    /// Whether a value has expired, and which of the requested fields of an inline hash exist. A single field may be expiring.
     public func standing(
         of value: StoredValue, _ names: FieldNames?
     ) throws(DatabaseError) -> (Standing, HashExcerpt?) {

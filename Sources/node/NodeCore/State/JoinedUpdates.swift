@@ -6,11 +6,11 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Operations on one hash that are carried out as one, in the place of the first: those between them are about other
-/// records. Valid as long as their transaction.
+/// Operations of a transaction on one hash that are executed as one, at the position of the first. Those between them concern
+/// other records. It is valid only as long as the transaction's bytes.
 public struct JoinedUpdates {
     public struct Part: Hashable, Sendable {
-        /// In the transaction.
+        /// The operation's index in the transaction.
         public var index: Int
         fileprivate var fieldCount: Int
     }
@@ -24,7 +24,7 @@ public struct JoinedUpdates {
         var key: Bytes
     }
 
-    /// By rising place.
+    /// The joined operations, in the order of the transaction.
     public private(set) var parts: [Part]
     private var updates: [FieldUpdate]
     private let kind: Kind
@@ -45,7 +45,7 @@ public struct JoinedUpdates {
         parts = [Part(index: index, fieldCount: updates.count)]
     }
 
-    /// All of a transaction, by the place of their first operation.
+    /// Finds all joinable updates of a transaction, keyed by the index of their first operation.
     public static func all(in transaction: Transaction) -> [Int: JoinedUpdates] {
         var open: [Subject: JoinedUpdates] = [:]
         var ended: [Int: JoinedUpdates] = [:]
@@ -68,14 +68,14 @@ public struct JoinedUpdates {
         return ended
     }
 
-    /// The value of the operation that does all of it.
+    /// Encodes the single update that has the effect of all parts.
     public func encode() -> Bytes {
         var writer = ByteWriter()
         RecordUpdate(.fields(updates)).encode(into: &writer)
         return writer.take()
     }
 
-    /// What each operation answers, of what that one does. Whether there was a hash is told as of the first.
+    /// Splits the response of the joined update into one per part. Each reports whether the hash existed before the first.
     public func answers(from response: Bytes) throws(DatabaseError) -> [Bytes] {
         try ByteReader.decode(response) { (reader) throws(DatabaseError) in
             let hash = try ValueResponse(from: &reader)

@@ -16,7 +16,7 @@ public enum LogCommand: Hashable, Sendable {
     /// The source of this import was revived, so the replicas may differ when the copy is complete.
     case sourceRevived(ShardID, Epoch)
 
-    /// Codes in `OperationEncoding`, behind those of clients.
+    /// The operation codes of commands in `OperationEncoding`, which follow those of clients.
     enum Code: UInt8 {
         case createShard = 16
         case dropShard = 17
@@ -26,7 +26,7 @@ public enum LogCommand: Hashable, Sendable {
         case sourceRevived = 23
     }
 
-    /// `count`: without the header.
+    /// Throws if a command of `count` bytes, without its header, is too large for the format version.
     private static func check(_ count: Int, at formatVersion: FormatVersion) throws(DatabaseError) {
         let most = Limits.shardCommandBytesMax(at: formatVersion)
         guard count <= most else {
@@ -48,7 +48,7 @@ public enum LogCommand: Hashable, Sendable {
         }
     }
 
-    /// As the group's log takes it at the cluster's format version; refused when it does not.
+    /// Encodes the command for the group's log. Throws if the cluster's format version does not allow it.
     public func encoded(for group: GroupID, at formatVersion: FormatVersion) throws(DatabaseError)
         -> Bytes
     {
@@ -104,7 +104,7 @@ public enum LogCommand: Hashable, Sendable {
         self = found
     }
 
-    /// Nil when the form is of something else.
+    /// Decodes a command, or returns nil if the encoding is another kind of operation.
     init?(_ encoding: OperationEncoding) throws(DatabaseError) {
         guard let code = Code(rawValue: encoding.code) else { return nil }
         try Self.check(encoding.value.count, at: .highest)
@@ -120,7 +120,7 @@ public enum LogCommand: Hashable, Sendable {
     }
 }
 
-/// A record of the group that a shard is moved from, where it lies. Valid as long as those bytes.
+/// A record copied from a shard's former owner, decoded in place. It is valid only as long as those bytes.
 public struct ImportedRecord {
     static let code: UInt8 = 19
 
@@ -128,7 +128,7 @@ public struct ImportedRecord {
     public var epoch: Epoch
     /// The user's key.
     public var key: UnsafeRawBufferPointer
-    /// As the former owner has it: the sequencer, the flags byte and what lies behind that.
+    /// The sequencer that the record has at the former owner.
     public var sequencer: Sequencer
     public var flags: UInt8
     public var value: UnsafeRawBufferPointer

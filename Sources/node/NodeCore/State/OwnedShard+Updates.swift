@@ -30,8 +30,7 @@ extension OwnedShard {
         return decision
     }
 
-    /// Why nothing of a transaction happens that was logged with `sequencer`, or nil: as far as one of its keys
-    /// goes. `version`: as of the operation before.
+    /// Returns why one key's `version` aborts a transaction that was logged with `sequencer`, or nil if it does not.
     public func objection(
         to transaction: ClientOperation, sequencer: Sequencer, version: RecordVersion?,
         routedKey: UnsafeRawBufferPointer
@@ -55,7 +54,7 @@ extension WriteDecision {
 }
 
 extension Transaction.Watched {
-    /// Why nothing happens, or nil. `found`: the record's sequencer, `.zero` for none.
+    /// Returns why the condition fails, or nil. `found` is the record's sequencer, or `.zero` if there is no record.
     public func objection(to found: Sequencer) -> DatabaseError? {
         guard found != sequencer else { return nil }
         return DatabaseError(
@@ -88,7 +87,7 @@ extension ClientOperation {
 }
 
 extension ValueUpdate {
-    /// Reads to the end.
+    /// Decodes an update, which must use all of `bytes`.
     init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         var reader = ByteReader(bytes)
         try self.init(from: &reader)

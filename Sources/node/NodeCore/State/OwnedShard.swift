@@ -12,7 +12,7 @@ public enum ShardSource: Hashable, Sendable {
     case archive(ArchivedRecords)
 }
 
-/// Where a group stands with a shard.
+/// The phase of a group's ownership of a shard.
 public enum ShardPhase: Hashable, Sendable {
     /// Serves reads and writes.
     case owned
@@ -61,7 +61,7 @@ public struct OwnedShard: Hashable, Sendable {
         if case .fenced = phase { true } else { false }
     }
 
-    /// None of its records is in another group alone.
+    /// Whether this group has all of the shard's records.
     var isWhole: Bool {
         switch phase {
         case .owned: true
@@ -70,7 +70,7 @@ public struct OwnedShard: Hashable, Sendable {
         }
     }
 
-    /// What this group says about the key is the truth: no other group need be asked.
+    /// Whether this group's record of the key is authoritative, so that no other group need be asked.
     public func isFinal(_ routedKey: UnsafeRawBufferPointer) -> Bool {
         switch phase {
         case .owned: true
@@ -141,7 +141,7 @@ public struct RecordVersion: Hashable, Sendable {
         self.deadline = deadline
     }
 
-    /// What operations find at that time: `.zero` for a tombstone, and once it is over.
+    /// The sequencer that operations see at `time`: `.zero` for a tombstone or an expired record.
     public func found(at time: Timestamp) -> Sequencer {
         isTombstone || time > deadline ? .zero : sequencer
     }
@@ -167,7 +167,7 @@ public struct WriteDecision: Sendable {
     public var previous = Sequencer.zero
     /// Why the operation took no effect.
     public var error: DatabaseError?
-    /// What an update answers.
+    /// The response of an update.
     public var response: Bytes = []
 
     init(_ sequencer: Sequencer) { self.sequencer = sequencer }
@@ -185,7 +185,7 @@ extension OwnedShard {
         return isFinal(routedKey)
     }
 
-    /// Why nothing happens that was logged with `sequencer`, or nil.
+    /// Returns why the shard refuses an operation that was logged with `sequencer`, or nil if it does not.
     func objection(to sequencer: Sequencer) -> DatabaseError? {
         guard case .importing(_, let floor, _) = phase, sequencer <= floor else { return nil }
         return DatabaseError(
@@ -194,7 +194,7 @@ extension OwnedShard {
                 + "\(shard.id); retry")
     }
 
-    /// Why an operation cannot rest on what this group has of the key, or nil.
+    /// Returns why an operation cannot rely on this group's version of the key, or nil if it can.
     func objection(
         to version: RecordVersion?, _ routedKey: UnsafeRawBufferPointer, _ flags: OperationFlags
     ) -> DatabaseError? {
@@ -257,7 +257,7 @@ extension OwnedShard {
 }
 
 extension ClientOperation {
-    /// Why its condition does not hold, or nil. `previous`: as in `WriteDecision`.
+    /// Returns why the operation's condition fails, or nil. `previous` is as in `WriteDecision`.
     func objection(to previous: Sequencer) -> DatabaseError? {
         guard flags.contains(.conditional), previous != expected else { return nil }
         return DatabaseError(

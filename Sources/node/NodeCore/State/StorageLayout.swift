@@ -78,7 +78,7 @@ public enum StorageLayout {
     public static func appliedKey(_ store: StoreID) -> Bytes { stateKey(store, "a") }
     /// The encoded `GroupState`.
     public static func stateKey(_ store: StoreID) -> Bytes { stateKey(store, "s") }
-    /// `GroupState.encodeCursors`.
+    /// The key of the cursors that `GroupState.encodeCursors` writes.
     public static func cursorsKey(_ store: StoreID) -> Bytes { stateKey(store, "c") }
     /// Ranges whose tombstones are still to be deleted.
     public static func sweepKey(_ store: StoreID) -> Bytes { stateKey(store, "t") }
@@ -103,7 +103,7 @@ public enum StorageLayout {
     /// empty. Stores that 0.1 made have none until a later version starts with them.
     public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }
 
-    /// The change journal. Its first key marks a store that keeps one.
+    /// The key range of the change journal. Its first key marks a store that keeps one.
     public static func journal(_ store: StoreID) -> KeyRange {
         KeyRange(start: stateKey(store, "j"), end: stateKey(store, "k"))
     }
@@ -112,12 +112,12 @@ public enum StorageLayout {
         stateKey(store, "j") + bigEndian(index.rawValue)
     }
 
-    /// Below it is what a replica that follows no leader knows of its shards; the key itself marks the store of one.
+    /// The prefix of a quorum replica's shard metadata. The key itself marks a store as that of a quorum replica.
     public static func rangesKey(_ store: StoreID) -> Bytes { stateKey(store, "q") }
     public static func rangeKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
         rangesKey(store) + bigEndian(shard.rawValue)
     }
-    /// `start`: of the part.
+    /// The key of the sums of the part of a quorum shard that begins at `start`.
     public static func partKey(_ store: StoreID, _ shard: ShardID, _ start: Bytes) -> Bytes {
         rangeKey(store, shard) + [1] + start
     }
@@ -157,7 +157,7 @@ public enum StorageLayout {
     public static let catalogRange = KeyRange(
         start: catalogPrefix, end: [0, 0, 0, 0, UInt8(ascii: "g") + 1])
 
-    /// Stands for ever for a replica that was removed: it is never created again.
+    /// The key that marks a removed replica for ever, so that it is never created again.
     public static func tombstoneKey(_ group: GroupID, _ replica: ReplicaID) -> Bytes {
         tombstonePrefix + bigEndian(group.rawValue) + bigEndian(replica.rawValue)
     }
@@ -227,7 +227,7 @@ public enum StorageLayout {
     }
 }
 
-/// A record where it lies.
+/// A record in the engine's format, decoded in place.
 public struct StoredRecord {
     public var sequencer: Sequencer
     /// The flags byte and all that lies behind it: what goes with a record to another group.
@@ -254,7 +254,7 @@ public struct StoredRecord {
             sequencer, body: UnsafeRawBufferPointer(rebasing: bytes[Sequencer.byteCount...]))
     }
 
-    /// Nil when `body` is none.
+    /// Returns nil if `body` is not a valid record body.
     @inlinable
     public init?(_ sequencer: Sequencer, body: UnsafeRawBufferPointer) {
         guard let flags = body.first else { return nil }
@@ -270,7 +270,7 @@ public struct StoredRecord {
         }
     }
 
-    /// Lists and counts skip it.
+    /// Whether lists and counts skip the record.
     public var isUnlisted: Bool { isTombstone || value.kind == .page }
 
     /// Whether operations find it at that time.
@@ -286,7 +286,7 @@ public struct StoredRecord {
         )
     }
 
-    /// The same without an operation.
+    /// The response bytes for a read with this code.
     public func response(to code: OperationCode, withoutValue: Bool) -> UnsafeRawBufferPointer {
         guard code == .look else {
             return withoutValue ? UnsafeRawBufferPointer(start: nil, count: 0) : value.content

@@ -6,7 +6,7 @@ import KVBase
 public struct TouchedKeys: Sendable {
     /// What the batch leaves of a key.
     public enum Effect: Hashable, Sendable {
-        /// A record or a tombstone: where the batch has it.
+        /// The batch writes a record or a tombstone, at this position.
         case put(at: Int)
         case deleted
     }
@@ -16,16 +16,16 @@ public struct TouchedKeys: Sendable {
         var keyCount: Int
         var hash: UInt64
         var effect: Effect
-        /// Where it is in `indexes`.
+        /// The slot's position in `indexes`.
         var index: Int
     }
 
     private var keys: Bytes = []
     private var slots: [Slot] = []
-    /// The slot of each key, at the place that its hash names or the first free one behind that; -1: free, as at least
-    /// half of them are. A dictionary would hash the hash.
+    /// An open-addressing table of slot numbers, with linear probing. At least half are free (-1). A dictionary would hash the
+    /// hash.
     private var indexes = [Int32](repeating: -1, count: 64)
-    /// What can be taken back: the slots from here on, and effects on keys of those before.
+    /// The first slot added since `mark`. `takeBack` removes these slots, and restores the effects of earlier ones.
     private var firstNew = 0
     private var overwritten: [(slot: Int, effect: Effect)] = []
 
@@ -49,7 +49,7 @@ public struct TouchedKeys: Sendable {
         overwritten.removeAll(keepingCapacity: true)
     }
 
-    /// As it was when it was marked.
+    /// Undoes everything since `mark`.
     public mutating func takeBack() {
         for (slot, effect) in overwritten.reversed() { slots[slot].effect = effect }
         while slots.count > firstNew {
@@ -94,7 +94,7 @@ public struct TouchedKeys: Sendable {
         find(key, hash).slot.map { slots[$0].effect }
     }
 
-    /// The key's slot; or else the place for it.
+    /// Returns the key's slot if it has one, and its position in `indexes`.
     private func find(_ key: UnsafeRawBufferPointer, _ hash: UInt64) -> (slot: Int?, place: Int) {
         var position = firstPlace(of: hash)
         while indexes[position] >= 0 {

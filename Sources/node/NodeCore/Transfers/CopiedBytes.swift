@@ -1,6 +1,7 @@
 // When the progress of a copy is reported ahead of the next regular heartbeat.
 
-/// The controller times a copy by when its progress arrives, so a late report distorts the estimate.
+/// Counts the bytes of a copy, and decides when to report them. The controller times a copy by when its progress arrives, so a
+/// late report distorts the estimate.
 public struct CopiedBytes: Sendable {
     public static let ofSnapshot = CopiedBytes(stepMin: 1)
     /// Small steps of shard copies are too frequent for a heartbeat each.

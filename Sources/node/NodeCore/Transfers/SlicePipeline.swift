@@ -1,6 +1,6 @@
 // The records of a bulk transfer on their way from pulls to the engine.
 
-/// Slices beyond the durable progress. It bounds memory, and what a restart repeats.
+/// The most slices beyond the durable progress. This bounds memory, and what a restart repeats.
 let sliceWindow = 2
 
 /// Describes one pull, or consecutive ones.

@@ -8,7 +8,7 @@ public enum SliceSize {
     /// Keeps pulling and ingesting overlapped in a short, fast copy.
     private static let initialBytesMax: UInt64 = 8 << 20
 
-    /// `rate`: bytes per second.
+    /// The size of the next slice, for a copy that runs at `rate` bytes per second and has `copied` bytes so far.
     public static func bytes(rate: UInt64, copied: UInt64) -> Int {
         let wanted = max(
             rate >= IORateController.moderate * 3 / 4 ? initialBytesMax : rate / 4, copied / 16)
