@@ -47,7 +47,7 @@ import ValueCore
         #expect(parts.replicas[GroupID(2)] == nil && !parts.replicas.hasOwners)
     }
 
-    @Test func aLateCommandDoesNotCreateARemovedReplica() {
+    @Test func aLateCommandDoesNotCreateARemovedReplica() throws {
         let (replicas, changes) = (GroupReplicas(), EngineChanges())
         let lifecycle = ReplicaLifecycle(
             context, replicas: replicas, disks: [parts.disk], changes: changes,
@@ -58,7 +58,7 @@ import ValueCore
             controllers: ControllerLinks(context), observer: nil
         ) { _, _, _ in preconditionFailure("the replica was created") }
         let command = Waiter(slot: Waiter.commandSlot, generation: 1, token: 1)
-        lifecycle.remove(GroupID(5), ReplicaID(9), because: "test", command)
+        try lifecycle.remove(GroupID(5), ReplicaID(9), because: "test", command)
         // The command ends only once the tombstone is durable.
         #expect(!context.takeHeartbeatRequest())
         var hasEnded = false
@@ -68,8 +68,10 @@ import ValueCore
         }
         let placement = Placement(replica: ReplicaID(9), node: context.cluster.node, disk: 0)
         let group = Group(id: GroupID(5), engine: .lsm, placements: [placement], state: .active)
-        lifecycle.createReplica(group, ReplicaID(9), command)
-        #expect(context.takeHeartbeatRequest() && replicas[GroupID(5)] == nil)
+        let error = #expect(throws: DatabaseError.self) {
+            try lifecycle.createReplica(group, ReplicaID(9), command)
+        }
+        #expect(error?.code == .fenced && replicas[GroupID(5)] == nil)
     }
 
     // MARK: Requests
@@ -78,7 +80,7 @@ import ValueCore
         let (replicas, sessions, vitals) = (GroupReplicas(), RouterSessions(), VitalsProbe())
         let controllers = ControllerLinks(context)
         let quorum = QuorumService(
-            context, replicas: replicas, sessions: sessions, controllers: controllers,
+            context, replicas: replicas, sessions: sessions,
             sizes: makeMaintenance().sizes, archiveReads: ArchiveReads(context, replicas: replicas))
         let intake = RequestIntake(
             context, replicas: replicas, sessions: sessions,

@@ -27,7 +27,7 @@ import WireProtocol
         let (context, replicas, sessions) = (parts.context, GroupReplicas(), RouterSessions())
         let (controllers, vitals) = (ControllerLinks(context), VitalsProbe())
         let quorum = QuorumService(
-            context, replicas: replicas, sessions: sessions, controllers: controllers,
+            context, replicas: replicas, sessions: sessions,
             sizes: Maintenance(context, replicas: replicas, disks: []).sizes,
             archiveReads: ArchiveReads(context, replicas: replicas))
         let responder = Responder(

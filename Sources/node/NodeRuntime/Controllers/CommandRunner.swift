@@ -56,7 +56,7 @@ final class CommandRunner {
     private func perform(_ action: NodeCommand.Action, _ waiter: Waiter) throws(DatabaseError) {
         switch action {
         case .createReplica(let group, let replica):
-            lifecycle.createReplica(group, replica, waiter)
+            try lifecycle.createReplica(group, replica, waiter)
         case .nominate(let group, let replica, let term):
             try step(group, replica, .nominate(term), waiter)
         case .transferLeadership(let group, let target):
@@ -80,7 +80,7 @@ final class CommandRunner {
             }
             controllers.finish(waiter, error: nil)
         case .createLearner(let group, let placement):
-            lifecycle.create(group, placement, Membership.empty, waiter)
+            try lifecycle.create(group, placement, Membership.empty, waiter)
         case .addLearner(let group, let placement):
             try change(group, .addLearner(Member(placement)), waiter)
         case .removeLearner(let group, let replica):
@@ -88,7 +88,7 @@ final class CommandRunner {
         case .replaceVoters(let group, let voters):
             try change(group, .replaceVoters(voters.map { Member($0) }), waiter)
         case .removeReplica(let group, let replica, let reason):
-            lifecycle.remove(group, replica, because: reason, waiter)
+            try lifecycle.remove(group, replica, because: reason, waiter)
         case .reform(let group, let replica, let term, let voters):
             context.log.warning(
                 "unsafe quorum recovery: re-forming a group without its majority",
@@ -103,7 +103,8 @@ final class CommandRunner {
             controllers.finish(waiter, error: nil)
         case .hold(
             let shard, let partitioning, let replica, let placement, let policy, let isFirst):
-            quorum.hold(shard, partitioning, replica, placement, policy, isFirst: isFirst, waiter)
+            try quorum.hold(
+                shard, partitioning, replica, placement, policy, isFirst: isFirst, waiter)
         case .refill(let shard, let replica, let records, let awaited):
             controllers.finish(
                 waiter,

@@ -33,7 +33,9 @@ struct ShardReadRequest {
         writer.write(bytesMax)
         writer.write(isGentle)
     }
+}
 
+extension ShardReadRequest {
     init(from reader: inout ByteReader) throws(DatabaseError) {
         source = try reader.read()
         target = try reader.read()
@@ -44,21 +46,6 @@ struct ShardReadRequest {
         to = try reader.readOptionalBytes()
         bytesMax = try reader.readUInt32()
         isGentle = try reader.readBool()
-    }
-
-    init(
-        source: GroupID, target: GroupID, shard: ShardID, epoch: Epoch, token: UInt64, from: Bytes,
-        to: Bytes?, bytesMax: UInt32, isGentle: Bool = false
-    ) {
-        self.isGentle = isGentle
-        self.source = source
-        self.target = target
-        self.shard = shard
-        self.epoch = epoch
-        self.token = token
-        self.from = from
-        self.to = to
-        self.bytesMax = bytesMax
     }
 
     /// Creates a request for a single key.

@@ -124,7 +124,7 @@ final class NodeServer: LoopService {
         strainExchange = StrainExchange(context, replicas: replicas, disks: disks)
         hub = HubServer(context, replicas: replicas)
         quorum = QuorumService(
-            context, replicas: replicas, sessions: sessions, controllers: controllers,
+            context, replicas: replicas, sessions: sessions,
             sizes: maintenance.sizes, archiveReads: archiveReads)
         costs = RequestCosts(
             context, replicas: replicas, sessions: sessions, disks: disks, vitals: vitals,

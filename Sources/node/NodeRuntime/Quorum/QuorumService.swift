@@ -33,7 +33,6 @@ final class QuorumService {
     private let context: NodeContext
     private let replicas: GroupReplicas
     private let sessions: RouterSessions
-    private let controllers: ControllerLinks
     /// The requests that are in a log or on their way there, by the token of their waiter.
     private var waiting: [UInt64: (requester: RangeRequester, number: UInt64)] = [:]
     private var lastToken: UInt64 = 0
@@ -44,10 +43,10 @@ final class QuorumService {
 
     init(
         _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
-        controllers: ControllerLinks, sizes: SizeScanner, archiveReads: ArchiveReads
+        sizes: SizeScanner, archiveReads: ArchiveReads
     ) {
         (self.context, self.replicas) = (context, replicas)
-        (self.sessions, self.controllers) = (sessions, controllers)
+        self.sessions = sessions
         antiEntropy = AntiEntropyWorkers(context, replicas: replicas, sizes: sizes)
         restores = QuorumRestores(context, replicas: replicas, archiveReads: archiveReads)
         antiEntropy.send = { [unowned self] in send($0, to: $1) }
@@ -222,28 +221,21 @@ final class QuorumService {
     func hold(
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
         _ policy: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
-    ) {
+    ) throws(DatabaseError) {
         guard let replica = replicas[owner: id], !replica.isFailed else {
-            return controllers.finish(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not on this node"))
+            throw DatabaseError(.refused, "replica \(id) is not on this node")
         }
         guard replica.core.canPropose else {
-            return controllers.finish(
-                waiter,
-                error: DatabaseError(
-                    .unavailable, "replica \(id) has just started and is not ready; retry shortly"))
+            throw DatabaseError(
+                .unavailable, "replica \(id) has just started and is not ready; retry shortly")
         }
-        do throws(DatabaseError) {
-            let step = RangeStep(
-                shard: shard.id, epoch: placement.epoch,
-                .hold(shard, partitioning, placement, policy, isFirst: isFirst))
-            try propose(step, in: replica, waiter)
-        } catch {
-            controllers.finish(waiter, error: error)
-        }
+        let step = RangeStep(
+            shard: shard.id, epoch: placement.epoch,
+            .hold(shard, partitioning, placement, policy, isFirst: isFirst))
+        try propose(step, in: replica, waiter)
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     /// `payload`: a `QuorumReply` whose number is not filled in.
     func respondToRangeRequest(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {

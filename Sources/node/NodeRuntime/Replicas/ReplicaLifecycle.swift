@@ -40,60 +40,47 @@ final class ReplicaLifecycle {
     // MARK: Creating
 
     /// Creates a replica of a new group, whose members are known from the start.
-    func createReplica(_ group: Group, _ id: ReplicaID, _ waiter: Waiter) {
+    func createReplica(_ group: Group, _ id: ReplicaID, _ waiter: Waiter) throws(DatabaseError) {
         guard let placement = group.placements.first(where: { $0.replica == id }) else {
-            controllers.finish(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not assigned to this node")
-            )
-            return
+            throw DatabaseError(.refused, "replica \(id) is not assigned to this node")
         }
         // To log and engine a replica that follows no leader is a group of its own.
         let members = group.isRaftGroup ? group.placements : [placement]
-        create(group, placement, Membership(voters: members.map { Member($0) }), waiter)
+        try create(group, placement, Membership(voters: members.map { Member($0) }), waiter)
     }
 
     /// Engine first, then log, each durable, then the replica exists. A crash in between leaves
     /// something that recovery discards and the controller's repetition replaces.
     func create(
         _ group: Group, _ placement: Placement, _ membership: Membership, _ waiter: Waiter
-    ) {
+    ) throws(DatabaseError) {
         let id = placement.replica
         if let present = replicas[group.id] {
             guard present.id == id || !present.isFailed else {
                 // The new one takes its place; the controller repeats.
                 return removeStopped(present)
             }
-            controllers.finish(
-                waiter,
-                error: present.id == id
-                    ? nil
-                    : DatabaseError(
-                        .refused, "group \(group.id) already has replica \(present.id) on this node"
-                    ))
-            return
+            guard present.id == id else {
+                throw DatabaseError(
+                    .refused, "group \(group.id) already has replica \(present.id) on this node")
+            }
+            return controllers.finish(waiter, error: nil)
         }
         guard !creating.contains(group.id) else { return }
         guard placement.node == context.cluster.node,
             context.settings.dataDirectories.indices.contains(Int(placement.disk))
         else {
-            controllers.finish(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not assigned to this node")
-            )
-            return
+            throw DatabaseError(.refused, "replica \(id) is not assigned to this node")
         }
         guard let disk = disks.first(where: { $0.index == Int(placement.disk) }),
             disk.failure == nil
         else {
             let path = context.settings.dataDirectories[Int(placement.disk)]
-            controllers.finish(waiter, error: DatabaseError(.storageFailed, "disk \(path) failed"))
-            return
+            throw DatabaseError(.storageFailed, "disk \(path) failed")
         }
         guard !wasRemoved(group.id, id) else {
-            controllers.finish(
-                waiter,
-                error: DatabaseError(
-                    .fenced, "replica \(id) of group \(group.id) was removed from this node"))
-            return
+            throw DatabaseError(
+                .fenced, "replica \(id) of group \(group.id) was removed from this node")
         }
         let engine = disk.engine(group.engine)
         let storeID = disk.allocateStore()
@@ -129,38 +116,28 @@ final class ReplicaLifecycle {
 
     func remove(
         _ group: GroupID, _ id: ReplicaID, because reason: String, _ waiter: Waiter
-    ) {
-        // Its repetition is answered when it is through.
+    ) throws(DatabaseError) {
+        // The controller repeats the command, and gets its response once the earlier one has ended.
         guard !creating.contains(group) else { return }
         guard let replica = replicas[group], replica.id == id else {
             // Never created, or removed before: that stays so.
-            writeTombstones(group, id, waiter)
-            return
+            return try writeTombstones(group, id, waiter)
         }
         guard replica.disk.failure == nil else {
-            controllers.finish(
-                waiter,
-                error: DatabaseError(
-                    .storageFailed,
-                    "cannot remove the replica: its disk \(replica.disk.path) failed")
-            )
-            return
+            throw DatabaseError(
+                .storageFailed,
+                "cannot remove the replica: its disk \(replica.disk.path) failed")
         }
         // It is about to hand over, or to lose the majority of a group that is dissolved: what it took
         // is still to be answered. The controller repeats. A sole member has no successor to wait for.
         guard !replica.isLeader || replica.isFailed || replica.core.membership.all.count == 1
         else {
-            controllers.finish(
-                waiter,
-                error: DatabaseError(
-                    .refused, "cannot remove the replica: it is still the leader of its group"))
-            return
+            throw DatabaseError(
+                .refused, "cannot remove the replica: it is still the leader of its group")
         }
         guard !replica.handovers.delaysRemoval() else {
-            return controllers.finish(
-                waiter,
-                error: DatabaseError(
-                    .refused, "cannot remove the replica yet: it is handing over a shard"))
+            throw DatabaseError(
+                .refused, "cannot remove the replica yet: it is handing over a shard")
         }
         observer?.willRemove(replica)
         let store = replica.store
@@ -217,22 +194,24 @@ final class ReplicaLifecycle {
     /// Removes a stopped replica, so that its successor can be created on this node.
     private func removeStopped(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
-            return remove(
+            try? remove(
                 replica.group, replica.id, because: "the replica is being recreated", .noOne)
+            return
         }
         // Should its disk come back after a restart.
         replicas.remove(replica)
         backup.didRemove(replica)
-        writeTombstones(replica.group, replica.id, .noOne)
+        try? writeTombstones(replica.group, replica.id, .noOne)
     }
 
     /// Puts tombstones for a replica that is not here, so that a late command does not create it. On every
     /// disk: any of them may be away when the one that the replica is on comes back.
-    private func writeTombstones(_ group: GroupID, _ id: ReplicaID, _ waiter: Waiter) {
+    private func writeTombstones(_ group: GroupID, _ id: ReplicaID, _ waiter: Waiter)
+        throws(DatabaseError)
+    {
         let healthy = disks.filter { $0.failure == nil }
         guard !healthy.isEmpty else {
-            return controllers.finish(
-                waiter, error: DatabaseError(.storageFailed, "every disk of the node failed"))
+            throw DatabaseError(.storageFailed, "every disk of the node failed")
         }
         let lacking = healthy.filter { !$0.hasTombstone(group, id) }
         guard !lacking.isEmpty else { return controllers.finish(waiter, error: nil) }
