@@ -6,13 +6,16 @@ import Metrics
 import NodeCore
 import QuorumCore
 import RPC
+import ReplicationCore
 import ShardCore
+import StorageAPI
 import Threads
+import WireProtocol
 
 /// Reads the requests of routers and hands them to replicas. It divides each turn among the connections, and keeps
 /// the order within each.
 final class RequestIntake {
-    let context: NodeContext
+    private let context: NodeContext
     let replicas: GroupReplicas
     let sessions: RouterSessions
     let responder: Responder
@@ -21,15 +24,15 @@ final class RequestIntake {
     let disks: [Disk]
     let vitals: any VitalsSource
     /// These threads look keys up ahead of the loop, and run lanes beside it.
-    let readers: Helpers
+    private let readers: Helpers
     private let observer: (any NodeObserver)?
     @exclusivity(unchecked) var laneScheduler: LaneScheduler
     /// The sessions with frames that are not read to their end, in the order in which they are served.
-    var unreadSessions: [RouterSession] = []
+    private var unreadSessions: [RouterSession] = []
     /// A timer is set for `unreadSessions`. Otherwise they are read at the end of this turn.
     private var readsLater = false
     /// A timer is set to retry postponed operations.
-    var isResuming = false
+    private var isResuming = false
 
     init(
         _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
@@ -44,7 +47,7 @@ final class RequestIntake {
             turnBytesMin: context.limits.laneTurnBytesMin)
     }
 
-    var now: Instant { context.now }
+    private var now: Instant { context.now }
 
     /// Call first at the end of a turn, so that what it reads is proposed in the same turn.
     func readDeferredFrames() {
@@ -203,5 +206,264 @@ final class RequestIntake {
             }
         }
         unreadSessions.insert(contentsOf: unserved, at: 0)
+    }
+
+    // Operations on their way to a replica, and those that wait until their response fits.
+
+    /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
+    func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
+        guard session.postponed.precede(operation) || !admit(operation, waiter) else { return }
+        session.postponed.append(operation, waiter)
+        resumeSoon()
+    }
+
+    /// Retries an operation that has waited, or runs one of a controller. It does nothing if the router is gone.
+    func carryOut(_ operation: Bytes, _ waiter: Waiter) {
+        let waiter = responder.unconfirmed.withdraw(waiter)
+        let session = sessions[waiter]
+        guard session != nil || waiter.slot == Waiter.commandSlot else { return }
+        do throws(DatabaseError) {
+            try operation.withOperation { (operation) throws(DatabaseError) in
+                if let session { return carryOut(operation, waiter, session) }
+                guard admit(operation, waiter) else {
+                    throw DatabaseError(.overloaded, "too many requests are in flight; try again")
+                }
+            }
+        } catch {
+            responder.reply(waiter, error: error)
+        }
+    }
+
+    /// Runs operations on one key that waited for a former owner, ahead of the postponed ones for that key. If `admit` returns
+    /// false for an index, that operation and its router's later ones are postponed.
+    func carryOutFirst(_ operations: [(Bytes, Waiter)], by admit: (Int) -> Bool) {
+        var busy: Set<Int32> = []
+        var left: [(Bytes, Waiter)] = []
+        for (index, (operation, waiter)) in operations.enumerated() {
+            if sessions[waiter] == nil {
+                carryOut(operation, waiter)
+            } else if busy.contains(waiter.slot) || !admit(index) {
+                busy.insert(waiter.slot)
+                left.append((operation, responder.unconfirmed.withdraw(waiter)))
+            }
+        }
+        for (operation, waiter) in left.reversed() {
+            sessions[waiter]?.postponed.prepend(operation, waiter)
+            resumeSoon()
+        }
+    }
+
+    private func resumeSoon() {
+        guard !isResuming else { return }
+        isResuming = true
+        context.loop.schedule(after: .milliseconds(1)) { [unowned self] in
+            isResuming = false
+            let end = now + TurnShares.engineShare
+            let waiting = sessions.all.filter { !$0.postponed.isEmpty }
+            // In any order, since the first may take all the time.
+            for session in waiting.shuffled(using: &context.random) {
+                // Each measurement adds to the output, which a congested session would accumulate.
+                guard !session.isCongested else {
+                    resumeSoon()
+                    continue
+                }
+                costs.measure(session, bytes: 0) { resume(session, until: end) }
+            }
+        }
+    }
+
+    private func resume(_ session: RouterSession, until end: Instant) {
+        while let (bytes, waiter) = session.postponed.first {
+            guard now <= end, !session.isCongested else { return resumeSoon() }
+            guard admit(bytes, waiter) else { return resumeSoon() }
+            session.postponed.removeFirst()
+        }
+    }
+
+    /// Admits an operation that has waited and is now first in line. Returns false if it must wait again.
+    func admit(_ operation: Bytes, _ waiter: Waiter) -> Bool {
+        (try? operation.withOperation { admit($0, responder.unconfirmed.withdraw(waiter)) }) ?? true
+    }
+
+    /// False when the operation has to come again later.
+    private func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+        guard let replica = replicas[operation.group], !replica.isFailed else {
+            responder.reply(
+                waiter,
+                error: DatabaseError(
+                    .notLeader, "this node has no replica of group \(operation.group)"))
+            return true
+        }
+        guard context.refusesRequests else { return replica.admit(operation, waiter) }
+        replica.raft.respondNotLeader(waiter)
+        return true
+    }
+
+    // Where many look-ups go to files, engines are told beforehand what the next requests and entries will read.
+
+    /// The least number of keys in a round: a few for each thread, so that all finish at about the same time.
+    private var readAheadMin: Int { max(64, 4 * context.settings.readThreads) }
+
+    func readAheadCount(of engine: any StorageEngine) -> Int {
+        max(readAheadMin, engine.readAheadCount)
+    }
+
+    /// So many bytes count as a step: a large transaction brings no keys, and is decoded all the same.
+    static let stepBytes = 4 << 10
+
+    private var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
+
+    func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
+        context.metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
+    }
+
+    /// Reads ahead for the first unread requests of the sessions, in equal parts. Returns the number of requests of each.
+    func readAhead(for sessions: [RouterSession]) -> [Int] {
+        var rounds = disks.flatMap(\.allEngines).filter(\.wantsReadAhead).map {
+            Round(engine: $0)
+        }
+        let count = rounds.map { readAheadCount(of: $0.engine) }.min() ?? readAheadMin
+        var budget = ReadAheadBudget(keys: count)
+        let counts = sessions.map { session in
+            session.unread.look(atMost: count / sessions.count) {
+                (reader, frame) throws(DatabaseError) in
+                guard !budget.isSpent else { return false }
+                let before = reader.remaining
+                let index = try addKeysRead(&reader, isRaftGroup: frame.isLed, to: &rounds)
+                let steps = (before - reader.remaining) / Self.stepBytes
+                guard let index else { return budget.admit(keys: 0, bytes: 0, steps: steps) }
+                return rounds[index].wanted.endPart {
+                    budget.admit(keys: $0, bytes: $1, steps: steps)
+                }
+            }
+        }
+        for round in rounds { readAhead(round.wanted, in: round.engine) }
+        return counts
+    }
+
+    private struct Round {
+        let engine: any StorageEngine
+        var wanted = WantedKeys()
+    }
+
+    /// Adds the keys that the next request reads. Returns the index of its round, or nil if it has none or would be refused.
+    private func addKeysRead(
+        _ reader: inout ByteReader, isRaftGroup: Bool, to rounds: inout [Round]
+    ) throws(DatabaseError) -> Int? {
+        func position(of replica: GroupReplica) -> Int? {
+            replica.isFailed ? nil : rounds.firstIndex { $0.engine === replica.store.engine }
+        }
+        guard isRaftGroup else {
+            let request = try QuorumRequest(from: &reader)
+            guard let replica = replicas[owner: request.replica], let index = position(of: replica)
+            else {
+                return nil
+            }
+            replica.store.addKeysRead(taking: request, to: &rounds[index].wanted)
+            return index
+        }
+        _ = try reader.readUInt32()
+        let operation = try ClientOperation(from: &reader)
+        guard let replica = replicas[operation.group],
+            replica.isLeader || operation.flags.contains(.stale), let index = position(of: replica)
+        else { return nil }
+        replica.store.addKeysRead(taking: operation, to: &rounds[index].wanted)
+        return index
+    }
+
+    /// Reads ahead for the backlog of `replica` from `index` on, and for `others`, since with many groups each has few writes.
+    func readAhead(from index: Int, of replica: GroupReplica, then others: ArraySlice<GroupReplica>)
+    {
+        let engine = replica.store.engine
+        var wanted = WantedKeys()
+        var budget = ReadAheadBudget(keys: readAheadCount(of: engine))
+        replica.applier.gather(from: index, into: &wanted, &budget)
+        for other in others.prefix(readAheadMin)
+        where other.store.engine === engine && other.raft.backlog.isDue {
+            other.applier.gather(from: 0, into: &wanted, &budget)
+        }
+        readAhead(wanted, in: engine)
+    }
+
+    // A round of lanes: the loop and its helpers answer the plain reads of many connections side by side.
+
+    /// Returns the sessions of which the loop has to read in this round. Others that have more go behind those that wait.
+    private func respondInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession]
+    {
+        // What a lane has left is read before it looks again.
+        var forLoop = sessions.filter { $0.leftByLane != nil }
+        let fresh = sessions.filter { $0.leftByLane == nil }
+        let began = now
+        for (session, outcome) in zip(fresh, runLanes(of: fresh, from: began, until: end)) {
+            if let outcome { finish(outcome, of: session, began: began) }
+            if outcome?.yield.left != 0 {
+                forLoop.append(session)
+            } else if !session.unread.isEmpty {
+                unreadSessions.append(session)
+            }
+        }
+        return forLoop
+    }
+
+    /// Nil for those that there was no time for.
+    ///
+    /// Meanwhile nothing of the node changes, so any thread may read it. One look at a lease does for all reads: they
+    /// came before it, and the engines stay as they are.
+    private func runLanes(of sessions: [RouterSession], from began: Instant, until end: Instant)
+        -> [ReadLane.Outcome?]
+    {
+        let clock = context.versionTime
+        let helpers = laneScheduler.helpers(for: sessions.map(\.unread.byteCount), at: began)
+        var outcomes = [ReadLane.Outcome?](repeating: nil, count: sessions.count)
+        let waited = outcomes.withUnsafeMutableBufferPointer { buffer in
+            readers.share(parts: sessions.count, with: helpers) { [buffer] index in
+                guard index == 0 || now <= end else { return }
+                buffer[index] = runLane(of: sessions[index], at: began, clock: clock)
+            }
+        }
+        let ended = now
+        laneScheduler.didShare(worked: ended - began - waited, waited: waited, at: ended)
+        return outcomes
+    }
+
+    /// Runs one session's lane. Any thread may call this.
+    private func runLane(of session: RouterSession, at now: Instant, clock: UInt64)
+        -> ReadLane.Outcome
+    {
+        let (postponed, unconfirmed) = (session.postponed, responder.unconfirmed)
+        let timing = costs.scale(forBytes: session.unread.byteCount).map {
+            ReadLane.Timing(
+                waiter: Waiter(slot: session.slot, generation: session.generation, token: 0),
+                scale: $0)
+        }
+        let start = timing == nil ? Nanoseconds.zero : vitals.threadClock()
+        var outcome = session.lane.serve(
+            &session.unread, clock: clock,
+            isPostponed: { postponed.precede($0) }, unconfirmed: unconfirmed, timing: timing,
+            replica: { group in
+                replicas[group].map {
+                    ReadLane.Group(
+                        admission: $0.readAdmission(at: now), store: $0.store,
+                        requests: $0.writes.requests
+                    )
+                }
+            })
+        outcome.timing?.cpuTime = vitals.threadClock() - start
+        return outcome
+    }
+
+    private func finish(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
+        if outcome.yield.answered > 0 { costs.charge(outcome.timing, in: session) }
+        session.didRunLane(leaving: outcome.yield.left)
+        for (received, count) in outcome.frames {
+            let waiter = Waiter(
+                slot: session.slot, generation: session.generation, token: 0, received: received)
+            context.metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
+            context.times.record(waiter, .ok, count: count)
+        }
+        for (group, reads) in outcome.tallies { replicas[group]?.writes.counter.count(reads) }
+        context.metrics.gets.increment(by: UInt64(outcome.yield.answered))
+        context.metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
+        laneScheduler.didSift(outcome.yield, at: began)
     }
 }
