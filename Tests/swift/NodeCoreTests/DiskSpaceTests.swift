@@ -29,9 +29,9 @@ import Testing
         _ = space.look(total: small, free: 60 << 20)
         #expect(!space.isFull && space.checkpointBytesMax < DiskSpace.reserveBytes(of: small))
         space.didLog(bytes: 5 << 20)
-        #expect(space.isLookDue)
+        #expect(space.isMeasurementDue)
         _ = space.look(total: small, free: 60 << 20, unflushed: 48 << 20)
-        #expect(space.isFull && !space.isLookDue)
+        #expect(space.isFull && !space.isMeasurementDue)
     }
 
     @Test func whatOthersAddEndsBeforeTheDiskDoes() {

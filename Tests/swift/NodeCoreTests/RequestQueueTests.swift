@@ -297,7 +297,7 @@ private struct QueueModel {
         #expect(!queue.hasAlone)
         // Their routers hear once more.
         let applied = queue.settle(LogPosition(index: LogIndex(1), term: Term(1))).applied
-        #expect(try #require(applied).waiters.map(\.isTold) == [true, false, true, false])
+        #expect(try #require(applied).waiters.map(\.isAcknowledged) == [true, false, true, false])
     }
 
     /// Else the next leader might answer the read with a write that came behind it.
@@ -392,7 +392,7 @@ private struct QueueModel {
         var queue = RequestQueue()
         let waiter = Waiter(slot: 0, generation: 1, token: 1)
         let (write, read) = (Bytes(repeating: 1, count: 1 << 20), Bytes(repeating: 1, count: 24))
-        func take() -> RequestQueue.ReadPlace {
+        func take() -> RequestQueue.ReadOrder {
             read.withUnsafeBytes { queue.read($0, keyHash: 1, presentBytes: 0, waiter) }
         }
         #expect(take() == .now)
@@ -414,7 +414,7 @@ private struct QueueModel {
             func write(_ operation: Bytes) {
                 _ = operation.withUnsafeBytes { queue.write($0, keyHash: 1, waiter) }
             }
-            func read() -> RequestQueue.ReadPlace {
+            func read() -> RequestQueue.ReadOrder {
                 small.withUnsafeBytes {
                     queue.read(
                         $0, keyHash: 1, presentBytes: isApplied ? large.count : 0, waiter)
@@ -451,7 +451,7 @@ private struct QueueModel {
     private func update(
         _ queue: inout RequestQueue, _ key: UInt64, present: Int, growth: Int = 1,
         answersValue: Bool = false
-    ) -> RequestQueue.UpdatePlace {
+    ) -> RequestQueue.UpdateResult {
         var demand = WriteDemand()
         (demand.growth, demand.answersValue) = (growth, answersValue)
         return Bytes(repeating: 1, count: 24).withUnsafeBytes {
@@ -491,7 +491,7 @@ private struct QueueModel {
     @Test func readsBehindUpdatesCountWhatTheyMayAnswer() {
         var queue = RequestQueue()
         for _ in 0..<16 { #expect(update(&queue, 1, present: 0, growth: 64 << 10) == .taken) }
-        func read() -> RequestQueue.ReadPlace {
+        func read() -> RequestQueue.ReadOrder {
             Bytes(repeating: 1, count: 24).withUnsafeBytes {
                 queue.read(
                     $0, keyHash: 1, presentBytes: 0, Waiter(slot: 0, generation: 1, token: 1))
@@ -659,7 +659,7 @@ private struct QueueModel {
     @Test func anAnswerLeavesOnceAMajorityHasSpoken() {
         var responses = UnconfirmedResponses()
         let early = responses.ask(GroupID(1))
-        #expect(responses.response(early, isError: false) == .keep)
+        #expect(responses.verdict(for: early, isError: false) == .keep)
         responses.hold([1, 2], for: waiter(early))
         let (told, response) = responses.confirm(early) ?? (.noOne, [])
         #expect(told.confirmation == early && UInt32(truncatingIfNeeded: told.token) == 7)
@@ -667,24 +667,24 @@ private struct QueueModel {
         let late = responses.ask(GroupID(1))
         #expect(late != early)
         #expect(responses.confirm(late) == nil)
-        #expect(responses.response(late, isError: false) == .send)
+        #expect(responses.verdict(for: late, isError: false) == .send)
         #expect(responses.count == 0)
     }
 
     @Test func whatNobodyConfirmsIsRepeated() {
         var responses = UnconfirmedResponses()
         let early = responses.ask(GroupID(1))
-        _ = responses.response(early, isError: false)
+        _ = responses.verdict(for: early, isError: false)
         responses.hold([1], for: waiter(early))
         #expect(responses.refuse(early)?.confirmation == early)
         let late = responses.ask(GroupID(1))
         #expect(responses.refuse(late) == nil)
-        #expect(responses.response(late, isError: false) == .refuse)
+        #expect(responses.verdict(for: late, isError: false) == .refuse)
         let failed = responses.ask(GroupID(1))
-        #expect(responses.response(failed, isError: true) == .send)
+        #expect(responses.verdict(for: failed, isError: true) == .send)
         #expect(responses.refuse(failed) == nil)
         let other = responses.ask(GroupID(2))
-        _ = responses.response(other, isError: false)
+        _ = responses.verdict(for: other, isError: false)
         responses.hold([1], for: waiter(other))
         #expect(responses.refuseAll(of: GroupID(1)).isEmpty)
         #expect(responses.refuseAll(of: GroupID(2)).count == 1)

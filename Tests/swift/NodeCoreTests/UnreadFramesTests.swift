@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct UnreadFramesTests {
     private func append(_ bytes: Bytes, _ received: UInt32, to frames: inout UnreadFrames) throws {
-        try bytes.withUnsafeBytes { try frames.append($0, (isLed: true, received: received)) }
+        try bytes.withUnsafeBytes { try frames.append($0, (isRaftGroup: true, received: received)) }
     }
 
     @Test(arguments: 1...7) func turnsGoOnWhereTheLastOneEnded(share: Int) throws {

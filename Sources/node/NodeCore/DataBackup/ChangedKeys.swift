@@ -28,7 +28,7 @@ public struct ChangedKeys: Sendable {
         do throws(DatabaseError) {
             // Behind the merge its writes are to be looked for elsewhere.
             for entry in entries where entry.kind == .command {
-                guard try noteCommands(of: entry) else { return nil }
+                guard try recordCommands(of: entry) else { return nil }
             }
             for entry in entries where entry.kind == .command {
                 try Self.forEachStep(of: entry) { (step) throws(DatabaseError) in
@@ -40,7 +40,7 @@ public struct ChangedKeys: Sendable {
         }
     }
 
-    private mutating func noteCommands(of entry: LogEntry) throws(DatabaseError) -> Bool {
+    private mutating func recordCommands(of entry: LogEntry) throws(DatabaseError) -> Bool {
         var isFound = true
         var joined: [(ShardID, ShardID)] = []
         mark = max(

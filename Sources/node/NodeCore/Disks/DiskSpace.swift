@@ -49,7 +49,7 @@ public struct DiskSpace: Sendable {
     }
 
     /// Whether free space must be measured early, because clients can write more in a second than is left.
-    public var isLookDue: Bool { loggedBytes >= loggedBytesMax }
+    public var isMeasurementDue: Bool { loggedBytes >= loggedBytesMax }
 
     /// The most bytes of entries between two checkpoints. Where the reserve is smaller than the engines' own bound, or space is short,
     /// what they have yet to write must fit in a reserve.
@@ -77,8 +77,8 @@ public struct DiskSpace: Sendable {
         let floor = Self.floor(of: total)
         let reserve = Self.reserveBytes(of: total)
         // With a distance, so that it does not change with every compaction.
-        let isRoomy = free >= floor + floor / 4
-        isFull = free < floor || isFull && !isRoomy
+        let hasRecovered = free >= floor + floor / 4
+        isFull = free < floor || isFull && !hasRecovered
         isSpent = free < reserve
         if hasReserve != false, free < reserve / 4 {
             hasReserve = false

@@ -14,8 +14,8 @@ public struct SpillBudget: Sendable {
         configured: Int, used: Int, totalBytes: UInt64, freeBytes: UInt64, shortfall: UInt64 = 0
     ) {
         let room = Int(clamping: freeBytes) - Int(DiskSpace.spare(of: totalBytes))
-        let makesWay = room < 0 || (shortfall > 0 && shortfall <= UInt64(used))
-        headroom = makesWay ? -used : min(min(configured, Int(totalBytes / 10)) - used, room)
+        let mustShrink = room < 0 || (shortfall > 0 && shortfall <= UInt64(used))
+        headroom = mustShrink ? -used : min(min(configured, Int(totalBytes / 10)) - used, room)
     }
 
     /// The limit for a group that keeps `kept` bytes. Beyond the group's size a snapshot is cheaper; the size is

@@ -71,7 +71,7 @@ struct KeySampler: Sendable {
     /// Updates the oldest figures. `shards` lists the busiest first, and that order breaks ties.
     mutating func evaluate(_ shards: [OwnedShard], in window: RateWindow, now: Instant) {
         let sampled = shards.compactMap { owned -> (age: Nanoseconds, owned: OwnedShard)? in
-            guard let known = samples[owned.shard.id], known.isWorthFiguring else { return nil }
+            guard let known = samples[owned.shard.id], known.needsEvaluation else { return nil }
             return (now - known.figuredAt, owned)
         }
         let due = sampled.enumerated().sorted {

@@ -83,7 +83,7 @@ struct KeySamples: Sendable {
     var count: Int { recent.samples.count + previous.samples.count }
 
     /// Whether the figures should be computed again: there are enough samples, or an earlier result may be outdated.
-    var isWorthFiguring: Bool { count >= Self.samplesMin || figures != KeyFigures() }
+    var needsEvaluation: Bool { count >= Self.samplesMin || figures != KeyFigures() }
 
     /// Starts a new window.
     mutating func turn() {

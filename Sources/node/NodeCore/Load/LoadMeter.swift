@@ -48,7 +48,7 @@ public struct LoadMeter: Sendable {
     /// Maps each shard to its index in `slots`. It is never iterated, so its order does not matter.
     private var indexes: [ShardID: Int] = [:]
     /// Caches the slot indexes of recently used shards by the lowest bits of their ids, which is cheaper than `indexes`.
-    private var recent = [(shard: ShardID, place: Int)](repeating: (.none, 0), count: recentMax)
+    private var recent = [(shard: ShardID, index: Int)](repeating: (.none, 0), count: recentMax)
     private static let recentMax = 512
     /// The groups, in order of their ids.
     private var groups: [GroupSlot] = []
@@ -192,27 +192,27 @@ public struct LoadMeter: Sendable {
     }
 
     private mutating func position(of shard: ShardID, _ group: GroupID) -> Int? {
-        let entry = recent[Self.recentPlace(shard)]
+        let entry = recent[Self.cacheIndex(shard)]
         if entry.shard == shard {
-            slots[entry.place].group = group
-            return entry.place
+            slots[entry.index].group = group
+            return entry.index
         }
         if let index = indexes[shard] {
             slots[index].group = group
-            recent[Self.recentPlace(shard)] = (shard, index)
+            recent[Self.cacheIndex(shard)] = (shard, index)
             return index
         }
         guard slots.count < Self.countedShardsMax else { return nil }
         return add(ShardCounters(shard: shard, group: group))
     }
 
-    private static func recentPlace(_ shard: ShardID) -> Int {
+    private static func cacheIndex(_ shard: ShardID) -> Int {
         Int(shard.rawValue % UInt32(recentMax))
     }
 
     /// Drops the shard's entry in `recent`, because its slot is about to move or be removed.
-    private mutating func forgetPlace(of shard: ShardID) {
-        let index = Self.recentPlace(shard)
+    private mutating func dropCachedIndex(of shard: ShardID) {
+        let index = Self.cacheIndex(shard)
         if recent[index].shard == shard { recent[index] = (.none, 0) }
     }
 
@@ -272,9 +272,9 @@ public struct LoadMeter: Sendable {
     private mutating func remove(_ index: Int) {
         keys.forget(slots[index].shard)
         indexes[slots[index].shard] = nil
-        forgetPlace(of: slots[index].shard)
+        dropCachedIndex(of: slots[index].shard)
         let last = slots.removeLast()
-        forgetPlace(of: last.shard)
+        dropCachedIndex(of: last.shard)
         guard index < slots.count else { return }
         slots[index] = last
         indexes[last.shard] = index
@@ -301,7 +301,7 @@ public struct LoadMeter: Sendable {
                 of: departed + slots.map(\.heat).filter { !$0.shard.heat.isNothing })
             turn(now)
         }
-        var busy: [(place: Int, owned: OwnedShard)] = []
+        var busy: [(index: Int, owned: OwnedShard)] = []
         for position in busiest(now) {
             if let owned = held(slots[position].group, slots[position].shard) {
                 busy.append((position, owned))
@@ -316,10 +316,10 @@ public struct LoadMeter: Sendable {
             groups: groups.map {
                 load($0, groupRates[$0.group] ?? CostRates(), joiningOwners, now)
             },
-            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat.map(\.shard))
+            shards: busy.map { load($0.index, $0.owned, now) }, heat: heat.map(\.shard))
         var timings = LoadTimings()
         timings.groups = groups.map { UInt32(clamping: groupRates[$0.group]?.timed ?? 0) }
-        timings.shards = busy.map { UInt32(clamping: costRates(slots[$0.place], now).timed) }
+        timings.shards = busy.map { UInt32(clamping: costRates(slots[$0.index], now).timed) }
         timings.heat = heat.map(\.timed)
         report.timings = timings
         return report
@@ -400,12 +400,12 @@ public struct LoadMeter: Sendable {
 
     /// The slot indexes of the highest ranking shards, in order. Ties are broken by shard id.
     private func busiest(_ now: Instant) -> [Int] {
-        var top: [(rank: UInt64, place: Int)] = []
+        var top: [(rank: UInt64, index: Int)] = []
         for index in slots.indices {
             let rank = rank(slots[index], now)
-            func precedes(_ other: (rank: UInt64, place: Int)) -> Bool {
+            func precedes(_ other: (rank: UInt64, index: Int)) -> Bool {
                 rank == other.rank
-                    ? slots[index].shard < slots[other.place].shard
+                    ? slots[index].shard < slots[other.index].shard
                     : rank > other.rank
             }
             guard rank > 0 else { continue }
@@ -416,7 +416,7 @@ public struct LoadMeter: Sendable {
             let position = top.firstIndex(where: precedes) ?? top.count
             top.insert((rank, index), at: position)
         }
-        return top.map(\.place)
+        return top.map(\.index)
     }
 
     private func load(_ index: Int, _ owned: OwnedShard, _ now: Instant) -> ShardLoad {

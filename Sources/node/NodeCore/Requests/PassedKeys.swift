@@ -18,17 +18,17 @@ public struct PassedKeys: Sendable {
     public mutating func add(_ operation: ClientOperation) {
         if operation.code == .transact || operation.code == .list { hasAll = true }
         if words.isEmpty { words = Array(repeating: 0, count: Self.wordCount) }
-        let (word, bit) = Self.place(of: operation)
+        let (word, bit) = Self.position(of: operation)
         words[word] |= bit
     }
 
     public func precede(_ operation: ClientOperation) -> Bool {
         guard !words.isEmpty else { return false }
-        let (word, bit) = Self.place(of: operation)
+        let (word, bit) = Self.position(of: operation)
         return hasAll || words[word] & bit != 0
     }
 
-    private static func place(of operation: ClientOperation) -> (word: Int, bit: UInt64) {
+    private static func position(of operation: ClientOperation) -> (word: Int, bit: UInt64) {
         let hash = stableHash(operation.key)
         return (Int(hash / 64 % UInt64(wordCount)), 1 << (hash % 64))
     }

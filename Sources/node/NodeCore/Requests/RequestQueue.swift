@@ -28,7 +28,7 @@ public struct RequestQueue: Sendable {
     private static let slotCount = 4_096
 
     /// Where a read is answered.
-    public enum ReadPlace: Sendable {
+    public enum ReadOrder: Sendable {
         /// No write of the key is pending, so the read is served now.
         case now
         /// The read is queued in a batch.
@@ -121,7 +121,7 @@ public struct RequestQueue: Sendable {
     }
 
     /// What becomes of an update.
-    public enum UpdatePlace: Sendable {
+    public enum UpdateResult: Sendable {
         case taken
         /// The update must be retried, because too many response bytes are pending.
         case full
@@ -265,14 +265,16 @@ public struct RequestQueue: Sendable {
     public mutating func update(
         _ operation: UnsafeRawBufferPointer, _ subjects: [Subject], _ waiter: Waiter,
         recordCount: Int = 1
-    ) -> UpdatePlace {
+    ) -> UpdateResult {
         var (recordBytes, responseBytes) = (0, 0)
         for subject in subjects {
             let size = size(of: subject)
             recordBytes += 2 * size
             if subject.demand.answersValue { responseBytes += size }
         }
-        guard responseBytes == 0 || answersUnderWay < Self.responseBytesMax else { return .full }
+        guard responseBytes == 0 || pendingResponseBytes < Self.responseBytesMax else {
+            return .full
+        }
         guard
             write(
                 operation, keyHash: nil, waiter, recordBytes: recordBytes, recordCount: recordCount)
@@ -294,7 +296,7 @@ public struct RequestQueue: Sendable {
         return writes[Self.slot(subject.keyHash)].reach.size(from: subject.presentBytes)
     }
 
-    private var answersUnderWay: Int { batches[head...].reduce(0) { $0 + $1.responseBytes } }
+    private var pendingResponseBytes: Int { batches[head...].reduce(0) { $0 + $1.responseBytes } }
 
     /// Records that the newest batch writes to a key of the slot.
     private mutating func extendReach(_ reach: Reach, in slot: Int) {
@@ -317,7 +319,7 @@ public struct RequestQueue: Sendable {
     /// Queues a read if a write of its key is pending. `presentBytes` is the record's current size.
     public mutating func read(
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
-    ) -> ReadPlace {
+    ) -> ReadOrder {
         guard let writer = lastWriter(keyHash) else { return .now }
         guard batches[writer].responseBytes < Self.responseBytesMax else { return .full }
         batches[writer].responseBytes += writes[Self.slot(keyHash)].reach.size(from: presentBytes)
@@ -329,7 +331,7 @@ public struct RequestQueue: Sendable {
     /// Queues a read of several keys behind the last pending write to any of them.
     public mutating func read(
         _ operation: UnsafeRawBufferPointer, of subjects: [Subject], _ waiter: Waiter
-    ) -> ReadPlace {
+    ) -> ReadOrder {
         guard let writer = subjects.compactMap({ lastWriter($0.keyHash) }).max() else {
             return .now
         }
@@ -424,9 +426,9 @@ public struct RequestQueue: Sendable {
         let base = batches[index].base
         for number in 0..<end {
             let waiter = batches[index].waiters[number]
-            guard waiter.acks == .leader, !waiter.isTold else { continue }
+            guard waiter.acks == .leader, !waiter.isAcknowledged else { continue }
             responses.append((waiter, base.advanced(by: UInt32(number))))
-            batches[index].waiters[number].isTold = true
+            batches[index].waiters[number].isAcknowledged = true
             batches[index].aloneCount -= 1
             aloneCount -= 1
         }

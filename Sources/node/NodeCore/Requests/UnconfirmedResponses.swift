@@ -65,7 +65,7 @@ public struct UnconfirmedResponses: Sendable {
     }
 
     /// Decides what to do with the response to a read. Unless the verdict is `.keep`, the read is no longer tracked.
-    public mutating func response(_ number: UInt32, isError: Bool) -> Verdict {
+    public mutating func verdict(for number: UInt32, isError: Bool) -> Verdict {
         guard let read = reads[number] else { return .send }
         if case .asked = read.state, !isError { return .keep }
         _ = remove(number)

@@ -5,7 +5,7 @@ import KVBase
 /// The unread parts of one connection's request frames, in order.
 public struct UnreadFrames {
     /// Whether a frame is for groups with a leader, and when it came (`Waiter.received`).
-    public typealias Label = (isLed: Bool, received: UInt32)
+    public typealias Label = (isRaftGroup: Bool, received: UInt32)
 
     /// The limit for unread bytes: twice what a router leaves unanswered at one node.
     static let bytesMax = 128 << 20

@@ -16,7 +16,7 @@ public struct Waiter: Sendable {
     /// The acknowledgements that a write waits for.
     public var acks: WriteAcks
     /// Whether the router has the leader's own acknowledgement, and gets a second one when a majority has the write.
-    public var isTold = false
+    public var isAcknowledged = false
 
     public init(
         slot: Int32, generation: UInt32, token: UInt64, received: UInt32 = 0,

@@ -95,8 +95,9 @@ public struct TouchedKeys: Sendable {
     }
 
     /// Returns the key's slot if it has one, and its position in `indexes`.
-    private func find(_ key: UnsafeRawBufferPointer, _ hash: UInt64) -> (slot: Int?, place: Int) {
-        var position = firstPlace(of: hash)
+    private func find(_ key: UnsafeRawBufferPointer, _ hash: UInt64) -> (slot: Int?, position: Int)
+    {
+        var position = firstProbe(of: hash)
         while indexes[position] >= 0 {
             let index = Int(indexes[position])
             let slot = slots[index]
@@ -114,7 +115,7 @@ public struct TouchedKeys: Sendable {
         return (nil, position)
     }
 
-    private func firstPlace(of hash: UInt64) -> Int {
+    private func firstProbe(of hash: UInt64) -> Int {
         Int(truncatingIfNeeded: hash) & (indexes.count - 1)
     }
 
@@ -123,7 +124,7 @@ public struct TouchedKeys: Sendable {
     private mutating func grow() {
         indexes = Array(repeating: -1, count: 2 * indexes.count)
         for index in slots.indices {
-            var position = firstPlace(of: slots[index].hash)
+            var position = firstProbe(of: slots[index].hash)
             while indexes[position] >= 0 { position = next(position) }
             indexes[position] = Int32(index)
             slots[index].index = position

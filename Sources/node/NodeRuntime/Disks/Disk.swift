@@ -192,7 +192,7 @@ final class Disk {
     /// Hands the turn's records to the writer thread.
     func submit() {
         guard failure == nil, log.hasStaged else { return }
-        if space.isLookDue { measure() }
+        if space.isMeasurementDue { measure() }
         do throws(DatabaseError) {
             guard let number = try log.submit() else { return }
             inFlight.append(

@@ -76,7 +76,7 @@ final class ReadLane {
         let start = Frame.begin(.responses, in: &responses)
         let left = frames.sift(bytesMax: LaneScheduler.laneBytesMax) {
             (reader, frame) throws(DatabaseError) in
-            guard frame.isLed else {
+            guard frame.isRaftGroup else {
                 let before = reader.remaining
                 _ = try QuorumRequest(from: &reader)
                 outcome.yield.leftBytes += before - reader.remaining

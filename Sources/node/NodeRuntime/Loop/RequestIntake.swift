@@ -101,7 +101,7 @@ final class RequestIntake {
         _ allowance: inout Allowance
     ) throws(DatabaseError) {
         guard !session.isBacklogged else { return }
-        if frame.isLed {
+        if frame.isRaftGroup {
             return try costs.measure(session, bytes: reader.remaining) { () throws(DatabaseError) in
                 try readOperations(&reader, frame.received, session, &allowance)
             }
@@ -329,7 +329,7 @@ final class RequestIntake {
                 (reader, frame) throws(DatabaseError) in
                 guard !budget.isSpent else { return false }
                 let before = reader.remaining
-                let index = try addKeysRead(&reader, isRaftGroup: frame.isLed, to: &rounds)
+                let index = try addKeysRead(&reader, isRaftGroup: frame.isRaftGroup, to: &rounds)
                 let steps = (before - reader.remaining) / Self.stepBytes
                 guard let index else { return budget.admit(keys: 0, bytes: 0, steps: steps) }
                 return rounds[index].wanted.endPart {

@@ -99,7 +99,7 @@ final class Responder {
         _ waiter: Waiter, _ result: RequestResult, _ body: (inout ByteWriter) -> Void
     ) {
         if waiter.confirmation != 0 {
-            switch unconfirmed.response(waiter.confirmation, isError: result != .ok) {
+            switch unconfirmed.verdict(for: waiter.confirmation, isError: result != .ok) {
             case .send: break
             case .keep:
                 var response = ByteWriter()
@@ -110,7 +110,7 @@ final class Responder {
             }
         }
         guard let session = sessions.session(of: waiter) else { return }
-        if !waiter.isTold { context.times.record(waiter, result) }
+        if !waiter.isAcknowledged { context.times.record(waiter, result) }
         observer?.didAnswer(waiter)
         session.respond(body)
     }

@@ -79,7 +79,7 @@ final class RecordReader {
             writes.counter.countResponse(bytes: presentBytes, owned, waiter)
             costs.load.add(
                 bytes: presentBytes, to: owned, group: store.group, routedKey: store.key.routedKey)
-            let position: RequestQueue.ReadPlace =
+            let position: RequestQueue.ReadOrder =
                 !isOrdered || writes.requests.isEmpty
                 ? .now
                 : writes.orderRead(

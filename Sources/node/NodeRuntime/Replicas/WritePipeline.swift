@@ -211,7 +211,7 @@ final class WritePipeline {
     func orderRead(
         _ operation: ClientOperation, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
     )
-        -> RequestQueue.ReadPlace
+        -> RequestQueue.ReadOrder
     {
         requests.read(operation.bytes, keyHash: keyHash, presentBytes: presentBytes, waiter)
     }
@@ -220,7 +220,7 @@ final class WritePipeline {
     func orderRead(
         _ operation: ClientOperation, of subjects: [RequestQueue.Subject], _ waiter: Waiter
     )
-        -> RequestQueue.ReadPlace
+        -> RequestQueue.ReadOrder
     {
         requests.read(operation.bytes, of: subjects, waiter)
     }

@@ -87,7 +87,8 @@ final class NodeMonitor: NodeObserver {
 
     func didAnswer(_ request: Waiter) {
         // A write that the leader alone has acknowledged gets a second answer when its fate is known.
-        guard !request.isTold, unanswered.removeValue(forKey: Request(request)) == nil else {
+        guard !request.isAcknowledged, unanswered.removeValue(forKey: Request(request)) == nil
+        else {
             return
         }
         recorder.fail(.history, "node \(node.id) answered a request twice: \(request)")
