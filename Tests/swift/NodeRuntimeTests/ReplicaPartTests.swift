@@ -61,6 +61,12 @@ import WireProtocol
             costs: intake.costs)
     }
 
+    private func makeImporter() -> ShardImporter {
+        ShardImporter(
+            raft, writes: writes, records: makeReader(), intake: intake,
+            shardReads: ShardReadServer(parts.context, replicas: intake.replicas))
+    }
+
     @discardableResult
     private func put(_ key: String, _ waiter: Waiter) throws -> Bool {
         try data.with(data.bytes(.put, key, [1])) {
@@ -125,9 +131,7 @@ import WireProtocol
     }
 
     @Test func aReadOfAnImportingShardWaitsUntilTheLeadershipEnds() throws {
-        let importer = ShardImporter(
-            raft, writes: writes, records: makeReader(), intake: intake,
-            shardReads: ShardReadServer(parts.context, replicas: intake.replicas))
+        let importer = makeImporter()
         let importing = OwnedShard(
             shard: data.shard, partitioning: .range,
             phase: .importing(from: .group(GroupID(2)), floor: data.at(1), cursor: []))
@@ -140,5 +144,37 @@ import WireProtocol
         #expect(waits == [false, true] && importer.hasFetches && !hasResponded())
         importer.abandon()
         #expect(importer.isIdle && hasResponded())
+    }
+
+    @Test func aCommittedBatchReachesTheStoreAndRaisesTheMark() throws {
+        let applier = LogApplier(raft, writes: writes, records: makeReader(), intake: intake)
+        let store = data.store
+        store.begin()
+        try data.with(data.bytes(.put, "a", [65])) { try store.apply($0, data.at(5), nil) }
+        store.endEntry(at: LogPosition(index: LogIndex(2), term: Term(1)), last: data.at(5))
+        try applier.commit()
+        #expect(applier.mark == data.at(5) && store.state.applied.index == LogIndex(2))
+        #expect(try data.value(of: "a", at: 6) == "A")
+    }
+
+    @Test func aMalformedListIsRefused() throws {
+        let lists = ListServer(
+            raft, writes: writes, records: makeReader(), importer: makeImporter(), intake: intake)
+        #expect(throws: DatabaseError.self) {
+            try data.with(data.bytes(.list, "", [1])) { try lists.serveList($0, waiter: command) }
+        }
+    }
+
+    @Test func theSupervisorReportsAFailedDisk() {
+        let context = parts.context
+        let supervisor = DiskSupervisor(
+            context, disks: [parts.disk], replicas: intake.replicas, controllers: controllers,
+            backup: BackupAgent(
+                context, replicas: intake.replicas, disks: [parts.disk], changes: EngineChanges(),
+                memoryBytes: 1 << 30))
+        #expect(supervisor.reports.map(\.state) != [.failed])
+        parts.disk.fail(DatabaseError(.storageFailed, "test"))
+        supervisor.didFail(parts.disk)
+        #expect(supervisor.reports.map(\.state) == [.failed] && context.takeHeartbeatRequest())
     }
 }
