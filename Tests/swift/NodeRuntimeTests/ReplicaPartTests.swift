@@ -41,14 +41,13 @@ import WireProtocol
             context, replicas: replicas, sessions: sessions, responder: responder, costs: costs,
             quorum: quorum, disks: [], vitals: vitals,
             readers: Helpers(name: "read", countMax: 0, processors: 1), observer: nil)
-        var hardState = HardState()
-        hardState.term = Term(1)
-        let state = data.store.state
+        // The core starts empty, like the disk's log.
         raft = RaftDriver(
             data.store, on: parts.disk,
             restored: RestoredState(
-                hardState: hardState, applied: state.applied, membership: state.membership,
-                entries: [], compacted: state.applied), context, responder: responder,
+                hardState: HardState(), applied: LogPosition(),
+                membership: data.store.state.membership,
+                entries: [], compacted: LogPosition()), context, responder: responder,
             controllers: controllers, turns: turns, observer: nil)
         writes = WritePipeline(raft, responder: responder, sessions: sessions, costs: costs)
     }
@@ -83,7 +82,7 @@ import WireProtocol
             _ = raft.finishEffects {}
             raft.disk.submit()
         }
-        parts.disk.stageCreation(data.store.group, data.store.replica) { step(.nominate(Term(2))) }
+        parts.disk.stageCreation(data.store.group, data.store.replica) { step(.nominate(Term(1))) }
         parts.disk.didBecomeDurable = { _, _, ticket in step(.persisted(ticket)) }
         parts.disk.submit()
         parts.run {
