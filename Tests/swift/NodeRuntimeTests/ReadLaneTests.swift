@@ -46,8 +46,8 @@ import WireProtocol
             writer.write(UInt32(token))
             writer.writeRaw(operation)
         }
-        try writer.bytes.withUnsafeBytes { try frames.append($0, (isLed: true, received: 7)) }
-        outcome = lane.response(
+        try writer.bytes.withUnsafeBytes { try frames.append($0, (isRaftGroup: true, received: 7)) }
+        outcome = lane.serve(
             &frames, clock: clock * 1_000_000,
             isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) },
             unconfirmed: UnconfirmedResponses(),

@@ -9,7 +9,6 @@ struct KeySampler: Sendable {
     static let interval: UInt64 = 16
     private static let evaluationsPerReport = 8
 
-    /// Nothing depends on the order of this dictionary.
     private var samples: [ShardID: KeySamples] = [:]
     private var generator: SeededRandom
     private var untilSample: UInt64 = 1
@@ -72,7 +71,7 @@ struct KeySampler: Sendable {
     /// Updates the oldest figures. `shards` lists the busiest first, and that order breaks ties.
     mutating func evaluate(_ shards: [OwnedShard], in window: RateWindow, now: Instant) {
         let sampled = shards.compactMap { owned -> (age: Nanoseconds, owned: OwnedShard)? in
-            guard let known = samples[owned.shard.id], known.isWorthFiguring else { return nil }
+            guard let known = samples[owned.shard.id], known.needsEvaluation else { return nil }
             return (now - known.figuredAt, owned)
         }
         let due = sampled.enumerated().sorted {

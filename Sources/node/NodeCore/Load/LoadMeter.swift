@@ -20,7 +20,7 @@ public struct LoadMeter: Sendable {
     static let sampledShardsMax = LoadReport.shardsMax
     static let countedShardsMax = 65_536
 
-    /// What was admitted by one group, ever since its replica began.
+    /// The cumulative counts of the requests that one group's replica has admitted.
     public struct GroupTotals: Hashable, Sendable {
         public var group: GroupID
         public var reads: UInt64
@@ -43,14 +43,14 @@ public struct LoadMeter: Sendable {
     }
 
     private var slots: [ShardCounters] = []
-    /// What shards took up in the window that runs, before they were handed over.
+    /// The load that shards had in the current window before they were handed over.
     private var departed: [TimedHeat] = []
-    /// From shard to place in `slots`. Never walked.
+    /// Maps each shard to its index in `slots`. It is never iterated, so its order does not matter.
     private var indexes: [ShardID: Int] = [:]
-    /// Places of shards asked lately, by the lowest bits of their ids: cheaper than `indexes`.
-    private var recent = [(shard: ShardID, place: Int)](repeating: (.none, 0), count: recentMax)
+    /// Caches the slot indexes of recently used shards by the lowest bits of their ids, which is cheaper than `indexes`.
+    private var recent = [(shard: ShardID, index: Int)](repeating: (.none, 0), count: recentMax)
     private static let recentMax = 512
-    /// In order of their ids.
+    /// The groups, in order of their ids.
     private var groups: [GroupSlot] = []
     private var keys: KeySampler
     private var window: RateWindow
@@ -66,7 +66,7 @@ public struct LoadMeter: Sendable {
 
     // MARK: Counting
 
-    /// Counts one operation on a shard of `group`. `routedKey` is where it falls; `bytes`: that came with it.
+    /// Counts one operation on a shard of `group`. `routedKey` is its key, and `bytes` the size of its request.
     public mutating func count(
         _ owned: OwnedShard, group: GroupID, isWrite: Bool, bytes: Int = 0,
         routedKey: UnsafeRawBufferPointer
@@ -121,7 +121,7 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// What an operation that was counted has brought.
+    /// Adds the response size of an operation that was already counted.
     public mutating func add(
         bytes: Int, to owned: OwnedShard, group: GroupID, routedKey: UnsafeRawBufferPointer? = nil
     ) {
@@ -132,8 +132,8 @@ public struct LoadMeter: Sendable {
         for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
-    /// The same of a page of a list. In a RANGE table it begins in the first shard and seldom goes further; in a HASH
-    /// table all have their part. `key` returns the key of one of the page's records, as a sample.
+    /// Adds the size of a list page: in a RANGE table to its first shard, and in a HASH table evenly to all. `key` returns the
+    /// key of one of the page's records, as a sample.
     public mutating func addList(
         _ parts: [OwnedShard], group: GroupID, records: Int, bytes: Int,
         key: (Int) -> Bytes? = { _ in nil }
@@ -192,27 +192,27 @@ public struct LoadMeter: Sendable {
     }
 
     private mutating func position(of shard: ShardID, _ group: GroupID) -> Int? {
-        let entry = recent[Self.recentPlace(shard)]
+        let entry = recent[Self.cacheIndex(shard)]
         if entry.shard == shard {
-            slots[entry.place].group = group
-            return entry.place
+            slots[entry.index].group = group
+            return entry.index
         }
         if let index = indexes[shard] {
             slots[index].group = group
-            recent[Self.recentPlace(shard)] = (shard, index)
+            recent[Self.cacheIndex(shard)] = (shard, index)
             return index
         }
         guard slots.count < Self.countedShardsMax else { return nil }
         return add(ShardCounters(shard: shard, group: group))
     }
 
-    private static func recentPlace(_ shard: ShardID) -> Int {
+    private static func cacheIndex(_ shard: ShardID) -> Int {
         Int(shard.rawValue % UInt32(recentMax))
     }
 
-    /// The shard's slot moves or goes.
-    private mutating func forgetPlace(of shard: ShardID) {
-        let index = Self.recentPlace(shard)
+    /// Drops the shard's entry in `recent`, because its slot is about to move or be removed.
+    private mutating func dropCachedIndex(of shard: ShardID) {
+        let index = Self.cacheIndex(shard)
         if recent[index].shard == shard { recent[index] = (.none, 0) }
     }
 
@@ -239,7 +239,7 @@ public struct LoadMeter: Sendable {
         _ = add(upper)
     }
 
-    /// The shard took in its right neighbour, and its load with it. Samples start over.
+    /// Adds the load of the right neighbour that the shard has absorbed. Its samples start over.
     public mutating func merge(_ shard: ShardID, with right: ShardID) {
         guard let other = indexes[right] else { return }
         let taken = slots[other]
@@ -249,7 +249,7 @@ public struct LoadMeter: Sendable {
         keys.forget(slots[index].shard)
     }
 
-    /// The group has the shard from another one, and is asked from now on.
+    /// Records that `group` has taken the shard over from another group, and serves it from now on.
     public mutating func come(_ shard: ShardID, to group: GroupID, now: Instant) {
         guard indexes[shard] == nil, slots.count < Self.countedShardsMax else { return }
         var slot = ShardCounters(shard: shard, group: group)
@@ -272,9 +272,9 @@ public struct LoadMeter: Sendable {
     private mutating func remove(_ index: Int) {
         keys.forget(slots[index].shard)
         indexes[slots[index].shard] = nil
-        forgetPlace(of: slots[index].shard)
+        dropCachedIndex(of: slots[index].shard)
         let last = slots.removeLast()
-        forgetPlace(of: last.shard)
+        dropCachedIndex(of: last.shard)
         guard index < slots.count else { return }
         slots[index] = last
         indexes[last.shard] = index
@@ -282,9 +282,9 @@ public struct LoadMeter: Sendable {
 
     // MARK: Reporting
 
-    /// The load as of now; about once a second. `totals`: of the groups that are led here, in order
-    /// of their ids. `held` finds a shard in a group that is led here, nil when it is not there to be
-    /// asked any more. Unless `withCosts`, shards are ranked by requests and costs ignore sizes, as below format version 6.
+    /// Builds the load report, about once a second. `totals` lists the groups led here, in order of their ids. `held` finds a
+    /// shard in such a group, or returns nil if it is gone. Unless `withCosts`, shards are ranked by requests and costs ignore
+    /// sizes, as below format version 6.
     public mutating func report(
         _ totals: [GroupTotals], withCosts: Bool = true, now: Instant,
         held: (GroupID, ShardID) -> OwnedShard?
@@ -301,7 +301,7 @@ public struct LoadMeter: Sendable {
                 of: departed + slots.map(\.heat).filter { !$0.shard.heat.isNothing })
             turn(now)
         }
-        var busy: [(place: Int, owned: OwnedShard)] = []
+        var busy: [(index: Int, owned: OwnedShard)] = []
         for position in busiest(now) {
             if let owned = held(slots[position].group, slots[position].shard) {
                 busy.append((position, owned))
@@ -316,16 +316,16 @@ public struct LoadMeter: Sendable {
             groups: groups.map {
                 load($0, groupRates[$0.group] ?? CostRates(), joiningOwners, now)
             },
-            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat.map(\.shard))
+            shards: busy.map { load($0.index, $0.owned, now) }, heat: heat.map(\.shard))
         var timings = LoadTimings()
         timings.groups = groups.map { UInt32(clamping: groupRates[$0.group]?.timed ?? 0) }
-        timings.shards = busy.map { UInt32(clamping: costRates(slots[$0.place], now).timed) }
+        timings.shards = busy.map { UInt32(clamping: costRates(slots[$0.index], now).timed) }
         timings.heat = heat.map(\.timed)
         report.timings = timings
         return report
     }
 
-    /// With what shards that came a moment ago had before.
+    /// The load of a group, including the earlier load of shards that it has just taken over.
     private func load(
         _ group: GroupSlot, _ rates: CostRates, _ joiningOwners: [ShardCounters], _ now: Instant
     )
@@ -354,7 +354,7 @@ public struct LoadMeter: Sendable {
         return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(max(1, cost)) : 0
     }
 
-    /// What the rate lacks of that of a shard that is counted since then.
+    /// How far the window's rate is below the true rate of a shard that has been counted only `since` then.
     private func missing(_ tally: WindowCounter, _ since: Instant?, _ now: Instant) -> UInt64 {
         let (whole, counted) = (window.rate(tally, since: since, now), window.rate(tally, now))
         return whole - min(counted, whole)
@@ -398,14 +398,14 @@ public struct LoadMeter: Sendable {
         keys.turn(keeping: sampled)
     }
 
-    /// Places of the shards that rank highest, in order. One of equals goes by its id.
+    /// The slot indexes of the highest ranking shards, in order. Ties are broken by shard id.
     private func busiest(_ now: Instant) -> [Int] {
-        var top: [(rank: UInt64, place: Int)] = []
+        var top: [(rank: UInt64, index: Int)] = []
         for index in slots.indices {
             let rank = rank(slots[index], now)
-            func precedes(_ other: (rank: UInt64, place: Int)) -> Bool {
+            func precedes(_ other: (rank: UInt64, index: Int)) -> Bool {
                 rank == other.rank
-                    ? slots[index].shard < slots[other.place].shard
+                    ? slots[index].shard < slots[other.index].shard
                     : rank > other.rank
             }
             guard rank > 0 else { continue }
@@ -416,7 +416,7 @@ public struct LoadMeter: Sendable {
             let position = top.firstIndex(where: precedes) ?? top.count
             top.insert((rank, index), at: position)
         }
-        return top.map(\.place)
+        return top.map(\.index)
     }
 
     private func load(_ index: Int, _ owned: OwnedShard, _ now: Instant) -> ShardLoad {

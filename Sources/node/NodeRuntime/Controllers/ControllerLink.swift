@@ -20,14 +20,14 @@ protocol ControllerLinkDelegate: AnyObject {
 
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError)
     /// `refusal` is nil if the controller has accepted the registration.
-    func didAnswer(refusal: String?)
+    func didRespond(refusal: String?)
     func receive(_ role: ControllerRole)
     func receive(_ commands: NodeCommands)
     func follow(_ update: MapUpdate) -> Bool
 }
 
-/// One connection to one controller. The node keeps one for each configured controller and registers
-/// with the one that acts; heartbeats go where it is registered.
+/// The connection to one controller. A node has one for each configured controller, registers with the active one, and sends
+/// its heartbeats there.
 final class ControllerLink {
     private unowned let delegate: any ControllerLinkDelegate
     private let context: NodeContext
@@ -36,17 +36,17 @@ final class ControllerLink {
     private let sizes: SizeScanner
     private var client: RPCClient?
     private(set) var isRegistered = false
-    /// The other side was asked to take this node in, and has not said since that it does not act.
+    /// Whether a registration was sent, and the controller has not said since that it is a standby.
     private var isAsked = false
     private var sequence: UInt64 = 0
-    /// This controller has figures of all shards up to this one; nil: of all.
+    /// The controller has the reports of all shards up to this one; nil if it has all.
     private var sentThrough: ShardID? = ShardID.none
     /// The newest report of the load that was sent here.
     private var loadNumber: UInt64 = 0
     private var telemetryCursor = TelemetryOutbox.Cursor()
     private var lastError: DatabaseError?
     private let address: SocketAddress
-    /// When it answered last as the one that acts. One that is frozen keeps its connection.
+    /// When the controller last responded as the active one. A frozen controller keeps its connection.
     private var heardAt: Instant?
 
     init(
@@ -76,7 +76,6 @@ final class ControllerLink {
             isRegistered: isRegistered, heardAt: heardAt, problem: lastError?.message)
     }
 
-    /// The node shuts down.
     func close() {
         client?.connection?.close(.nodeStops)
         client?.close()
@@ -84,7 +83,7 @@ final class ControllerLink {
 
     func sendHeartbeat() {
         guard isRegistered, let connection = client?.connection, !connection.isCongested else {
-            // What changed is not told twice.
+            // Changes are reported only once, so the next heartbeat must carry all reports.
             sentThrough = ShardID.none
             return
         }
@@ -104,7 +103,7 @@ final class ControllerLink {
     private func takeReports() -> [ShardReport] {
         var reports: [ShardReport] = []
         var bytes = 0
-        func take(_ report: ShardReport) -> Bool {
+        func add(_ report: ShardReport) -> Bool {
             guard bytes < Limits.pieceBytesMax else { return false }
             reports.append(report)
             bytes += 36 + (report.middle?.count ?? 0) + report.spread.byteCount
@@ -112,14 +111,14 @@ final class ControllerLink {
         }
         for shard in sizes.changed {
             guard let report = sizes.reports[shard] else { continue }
-            if !take(report) {
+            if !add(report) {
                 sentThrough = ShardID.none
                 return reports
             }
         }
-        guard let told = sentThrough else { return reports }
-        for report in sizes.reports.elements where report.shard > told {
-            guard take(report) else { return reports }
+        guard let last = sentThrough else { return reports }
+        for report in sizes.reports.elements where report.shard > last {
+            guard add(report) else { return reports }
             sentThrough = report.shard
         }
         sentThrough = nil
@@ -128,7 +127,7 @@ final class ControllerLink {
 
     func sendTelemetry() { telemetry.send(on: client?.connection, after: &telemetryCursor) }
 
-    /// Compares clocks with the controller, when it acts.
+    /// Compares clocks with the controller, if it is the active one.
     func ping(clockOffset: Int64?) {
         guard isRegistered else { return }
         client?.connection?.ping(clockOffset: clockOffset)
@@ -142,11 +141,6 @@ final class ControllerLink {
     func reportUnreachable(_ peer: NodeID) {
         guard isRegistered else { return }
         client?.connection?.send(.unreachable) { $0.write(peer) }
-    }
-
-    private func watch() {
-        guard let connection = client?.connection else { return }
-        watch(connection, from: context.cluster.map.revision)
     }
 
     private func watch(_ connection: RPCConnection, from revision: Revision) {
@@ -192,8 +186,8 @@ extension ControllerLink: RPCConnectionDelegate {
             heardAt = context.now
             sentThrough = ShardID.none
             lastError = nil
-            delegate.didAnswer(refusal: nil)
-            watch()
+            delegate.didRespond(refusal: nil)
+            if let open = client?.connection { watch(open, from: context.cluster.map.revision) }
             sendHeartbeat()
             sendTelemetry()
             ping(clockOffset: nil)
@@ -225,7 +219,7 @@ extension ControllerLink: RPCConnectionDelegate {
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         let wasRegistered = isRegistered
         (isRegistered, isAsked) = (false, false)
-        if let reason, reason.isRefusal { delegate.didAnswer(refusal: reason.message) }
+        if let reason, reason.isRefusal { delegate.didRespond(refusal: reason.message) }
         // Refused registrations repeat with every attempt: say it once.
         if let reason, wasRegistered || reason != lastError {
             context.log.warning(
@@ -241,7 +235,7 @@ extension ControllerLink: RPCConnectionDelegate {
 }
 
 extension DatabaseError {
-    /// Whether a controller does not want this node, rather than not being there or not acting.
+    /// Whether the error means that a controller rejects this node, rather than being unreachable or a standby.
     fileprivate var isRefusal: Bool {
         switch code {
         case .refused, .fenced, .invalidRequest, .unauthenticated: true

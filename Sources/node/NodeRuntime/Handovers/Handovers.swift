@@ -127,7 +127,7 @@ final class Handovers {
         }
     }
 
-    /// Also for a snapshot that has passed the entry.
+    /// Ends the wait for a neighbour, also when a snapshot has passed the waiting entry.
     func stopWaiting() { (wait, sourceLogEnd, isStranded) = (nil, nil, false) }
 
     /// Returns nil if the command must wait.
@@ -299,45 +299,5 @@ final class Handovers {
         var state = store.state
         guard let effect = try? state.apply(command, sequencer: .zero) else { return false }
         return effect.takenOver != nil || effect.garbage != nil
-    }
-}
-
-extension GroupReplica: HandoverReplica {}
-
-extension NodeServer {
-    /// Responds to `NodeCommand.Action.checkHandover`.
-    func checkHandover(
-        of shard: ShardID, at epoch: Epoch, from source: GroupID, to target: GroupID,
-        _ waiter: Waiter
-    ) {
-        // The next entry tells the followers that the fence is committed, sooner than a heartbeat would.
-        if let leader = replicas[source], !leader.isFailed, leader.core.canPropose {
-            leader.logMark()
-        }
-        let deadline = now + NodeCommand.handoverCheckTime
-        pollHandover(of: shard, at: epoch, from: source, to: target, until: deadline, waiter)
-    }
-
-    private func pollHandover(
-        of shard: ShardID, at epoch: Epoch, from source: GroupID, to target: GroupID,
-        until deadline: Instant, _ waiter: Waiter
-    ) {
-        do throws(DatabaseError) {
-            guard let replica = replicas[target], !replica.isFailed else {
-                throw DatabaseError(.refused, "this node has no working replica of group \(target)")
-            }
-            try replica.handovers.check(shard, at: epoch, from: source)
-            controllers.finish(waiter, error: nil)
-        } catch {
-            guard error.code == .unavailable, now < deadline else {
-                return controllers.finish(waiter, error: error)
-            }
-            // A follower would otherwise wait for more entries before it applies the fence.
-            replicas[source]?.markDirty()
-            loop.schedule(after: .milliseconds(2)) { [weak self] in
-                self?.pollHandover(
-                    of: shard, at: epoch, from: source, to: target, until: deadline, waiter)
-            }
-        }
     }
 }

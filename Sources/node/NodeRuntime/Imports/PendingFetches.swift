@@ -4,7 +4,7 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// Found by key for each request, and by token for each answer, in constant time.
+/// The fetches in flight, found in constant time by key for each request, and by token for each response.
 struct PendingFetches {
     struct Fetch {
         var shard: ShardID
@@ -13,16 +13,11 @@ struct PendingFetches {
         var token: UInt64
         var asked: Instant
         var deadline: Instant
-        /// In order of arrival.
+        /// The waiting operations, in order of arrival.
         var operations: [(bytes: Bytes, waiter: Waiter)]
 
         var hasWrite: Bool {
-            operations.contains { operation in
-                operation.bytes.withUnsafeBytes { bytes in
-                    var reader = ByteReader(bytes)
-                    return (try? ClientOperation(from: &reader))?.code.isWrite ?? true
-                }
-            }
+            operations.contains { (try? $0.bytes.withOperation { $0.code.isWrite }) ?? true }
         }
     }
 

@@ -7,15 +7,15 @@ import ShardCore
 /// Asks a replica of the former owner for records. Any replica that has applied the fence may
 /// answer: nothing changes behind a fence.
 struct ShardReadRequest {
-    /// The former owner and the one that asks.
+    /// The former owner. `target` is the group that asks.
     var source: GroupID
     var target: GroupID
     var shard: ShardID
     /// The epoch of the shard in `target`.
     var epoch: Epoch
-    /// Drawn by the asker.
+    /// A random number that matches the response to this request.
     var token: UInt64
-    /// Routed keys; the shard's end where there is none.
+    /// The first routed key to read. A nil `to` is the end of the shard.
     var from: Bytes
     var to: Bytes?
     var bytesMax: UInt32
@@ -33,7 +33,9 @@ struct ShardReadRequest {
         writer.write(bytesMax)
         writer.write(isGentle)
     }
+}
 
+extension ShardReadRequest {
     init(from reader: inout ByteReader) throws(DatabaseError) {
         source = try reader.read()
         target = try reader.read()
@@ -44,21 +46,6 @@ struct ShardReadRequest {
         to = try reader.readOptionalBytes()
         bytesMax = try reader.readUInt32()
         isGentle = try reader.readBool()
-    }
-
-    init(
-        source: GroupID, target: GroupID, shard: ShardID, epoch: Epoch, token: UInt64, from: Bytes,
-        to: Bytes?, bytesMax: UInt32, isGentle: Bool = false
-    ) {
-        self.isGentle = isGentle
-        self.source = source
-        self.target = target
-        self.shard = shard
-        self.epoch = epoch
-        self.token = token
-        self.from = from
-        self.to = to
-        self.bytesMax = bytesMax
     }
 
     /// Creates a request for a single key.
@@ -95,13 +82,13 @@ struct ShardRecords {
     var token: UInt64
     /// This replica cannot answer; another one may.
     var error: DatabaseError?
-    /// The records are all there are below this routed key; nil: below the end that was asked for.
+    /// The response has all records below this routed key; nil if it has all that were requested.
     var to: Bytes?
-    /// Over the records as the former owner's engine holds them.
+    /// The digest of the records as the former owner's engine holds them.
     var digest: UInt64
     /// How requests fare on the node that answers (`ForegroundLatency.strain`).
     var strain: UInt32 = 0
-    /// In order of key, tombstones included.
+    /// The records in key order, including tombstones.
     var records: [Record]
 
     func encode(into writer: inout ByteWriter) {
@@ -157,7 +144,7 @@ struct ShardRecords {
         digest = Self.digest(of: records)
     }
 
-    /// Over keys, sequencers, flags and values, in order.
+    /// Hashes the keys, sequencers, flags and values of the records, in order.
     static func digest(of records: [Record]) -> UInt64 {
         var digest = RecordDigest()
         for record in records {

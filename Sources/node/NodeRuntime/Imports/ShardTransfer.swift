@@ -7,29 +7,29 @@ import ShardCore
 import StorageAPI
 import SystemdSupport
 
-/// Owned by the replica's `ShardTransfers`.
+/// Carries out the actions of one shard's `ShardImport`. Owned by the replica's `ShardTransfers`.
 final class ShardTransfer {
     private static let pullRetry = Nanoseconds.milliseconds(100)
     private static let ingestRetry = Nanoseconds.seconds(1)
 
     private(set) var core: ShardImport<RecordBlock>
-    private unowned let replica: any ImportingReplica
+    private unowned let replica: any HostedReplica
     private let services: ImportServices
     /// Called when a step has ended, so that the next `poll` need not wait for the timer.
     private let didAdvance: () -> Void
     private let puller: ShardPuller
-    /// Its cursor is not kept up to date.
+    /// The shard as it was when the transfer began, so its cursor is outdated.
     private let owned: OwnedShard
     private var ingestion: TransferTask?
     private var proposal: (index: LogIndex, summary: SliceSummary)?
     private var pulledBytes: UInt64 = 0
-    /// As of the last pull.
+    /// The number of imports on the disk, as of the last pull.
     private var importsOfDisk = 1
 
     private var context: NodeContext { services.context }
 
     init(
-        _ owned: OwnedShard, for replica: any ImportingReplica, _ services: ImportServices,
+        _ owned: OwnedShard, for replica: any HostedReplica, _ services: ImportServices,
         didAdvance: @escaping () -> Void
     ) {
         (self.services, self.didAdvance) = (services, didAdvance)
@@ -62,7 +62,7 @@ final class ShardTransfer {
                     bytes: UInt64(clamping: summary.bytes - headers),
                     records: UInt64(summary.records), of: owned)
             }
-        } else if replica.store.state.applied.index < index, !replica.requests.isEmpty {
+        } else if replica.store.state.applied.index < index, !services.writes.requests.isEmpty {
             return
         }
         proposal = nil
@@ -138,14 +138,14 @@ final class ShardTransfer {
             if sawRevivedSource, !replica.store.contents.importHints.hasRevivedSource(core.shard) {
                 let mark = try LogCommand.sourceRevived(core.shard, core.epoch)
                     .encoded(for: replica.group, at: context.formatVersion)
-                try replica.enqueue(unawaited: mark)
+                try services.writes.enqueue(unawaited: mark)
             }
             for block in blocks {
                 for record in try ShardBlocks.records(of: block) {
-                    try replica.enqueueImport(record, owned)
+                    try services.writes.enqueueImport(record, owned)
                 }
             }
-            proposal = (try replica.enqueueSlice(bytes), summary)
+            proposal = (try services.writes.enqueueSlice(bytes), summary)
         } catch {
             if error.code != .overloaded { warn(error) }
             core.didSettleProposal()

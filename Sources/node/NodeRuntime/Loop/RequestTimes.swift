@@ -8,47 +8,47 @@ import ShardCore
 import SystemdSupport
 
 /// A request that was answered in this turn.
-struct AnsweredRequest {
+struct CompletedRequest {
     var waiter: Waiter
     var result: RequestResult
 
-    /// To metrics, as most of one frame are.
-    func isLike(_ other: AnsweredRequest) -> Bool {
+    /// Whether metrics count both requests alike, as they do most requests of one frame.
+    func isLike(_ other: CompletedRequest) -> Bool {
         waiter.received == other.waiter.received && waiter.kind == other.waiter.kind
             && result == other.result
     }
 }
 
-/// When a write passed the stages of its way.
+/// The times at which a write passed each stage, for the log of slow requests.
 struct WriteStages {
     var group: GroupID
-    /// Its entry was given to the replication core, and came back committed.
+    /// When the write's entry was given to the Raft core.
     var proposed: Instant
     var committed: Instant
-    /// The batch with it went into the engine from here to there.
+    /// When applying the write's batch began.
     var applying: Instant
     var applied: Instant
 }
 
-/// What takes longer is slow.
+/// The duration above which a request counts as slow.
 struct SlowBound {
-    /// Zero when nothing is.
+    /// The bound, or zero if no request counts as slow.
     var duration: Nanoseconds
 
     func isPassed(by took: Nanoseconds) -> Bool { duration > .zero && took > duration }
 }
 
 struct RequestTimes {
-    /// Most writes of one turn whose stages are told; the others are told without.
+    /// The most slow writes per turn whose stages are logged. The others are logged without stages.
     private static let stagesMax = 64
 
     var slowBound: SlowBound
     private var latency = ForegroundLatency()
-    private(set) var answered: [AnsweredRequest] = []
-    /// Places in `answered` of requests that are alike, all in order.
+    private(set) var answered: [CompletedRequest] = []
+    /// The runs of consecutive entries of `answered` that metrics count alike.
     private(set) var runs: [Range<Int>] = []
-    /// When requests to replicas without a leader came that were answered in this turn: `Waiter.received`.
-    private var rangesAnswered: [UInt32] = []
+    /// The arrival times (`Waiter.received`) of the quorum requests that got their response in this turn.
+    private var completedQuorumRequests: [UInt32] = []
     /// The stages of slow writes, from applying to the end of the turn.
     private var stages: [(waiter: Waiter, stages: WriteStages)] = []
     /// When the last turn ended, and how long the loop had been busy by then.
@@ -71,8 +71,8 @@ struct RequestTimes {
 
     // MARK: The turn
 
-    /// When what is read now can have come at the earliest, for `Waiter.received`. What came while the loop was busy with its last
-    /// turn has waited since, and the copy of a shard may be what kept it busy.
+    /// The earliest time at which a request that is read now can have arrived. It may have waited while the loop was busy with
+    /// its last turn, perhaps with the copy of a shard.
     func arrival(at now: Instant, busyNanoseconds: UInt64) -> UInt32 {
         let busy = Nanoseconds(busyNanoseconds) - Nanoseconds(busyBefore)
         let waited = now - turnEnd <= busy ? busy : .zero
@@ -80,16 +80,18 @@ struct RequestTimes {
     }
 
     mutating func record(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
-        let request = AnsweredRequest(waiter: waiter, result: result)
+        let request = CompletedRequest(waiter: waiter, result: result)
         let first =
             answered.last?.isLike(request) == true ? runs.removeLast().lowerBound : answered.count
         for _ in 0..<count { answered.append(request) }
         runs.append(first..<answered.count)
     }
 
-    mutating func recordRange(cameAt received: UInt32) { rangesAnswered.append(received) }
+    mutating func recordRange(receivedAt received: UInt32) {
+        completedQuorumRequests.append(received)
+    }
 
-    /// The turn's answers are about to leave.
+    /// Records the end of a turn, just before its responses are sent.
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
         turnEnd = now
         busyBefore = busyNanoseconds
@@ -98,13 +100,15 @@ struct RequestTimes {
             latency.add(microseconds: took, count: run.count)
             slowestMicroseconds = max(slowestMicroseconds, took)
         }
-        for received in rangesAnswered { latency.add(microseconds: now.microseconds &- received) }
+        for received in completedQuorumRequests {
+            latency.add(microseconds: now.microseconds &- received)
+        }
     }
 
     mutating func forgetTurn() {
         answered.removeAll(keepingCapacity: true)
         runs.removeAll(keepingCapacity: true)
-        rangesAnswered.removeAll(keepingCapacity: true)
+        completedQuorumRequests.removeAll(keepingCapacity: true)
         stages.removeAll(keepingCapacity: true)
     }
 
@@ -129,51 +133,11 @@ struct RequestTimes {
 }
 
 extension Instant {
-    /// Cut to 32 bits, as `Waiter.received` is.
+    /// The time in microseconds, truncated to 32 bits like `Waiter.received`.
     var microseconds: UInt32 { UInt32(truncatingIfNeeded: nanoseconds / 1_000) }
 }
 
 extension Waiter {
     /// How long the request has been here.
     func age(at now: Instant) -> Nanoseconds { .microseconds(UInt64(now.microseconds &- received)) }
-}
-
-extension NodeServer {
-    func measureResponses() {
-        let now = now
-        context.times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
-        let slowBound = context.times.slowBound
-        for run in context.times.runs {
-            let first = context.times.answered[run.lowerBound]
-            let took = first.waiter.age(at: now)
-            metrics.count(run.count, first.waiter.kind, first.result, took: took)
-            guard slowBound.isPassed(by: took) else { continue }
-            for request in context.times.answered[run] { logSlow(request, took: took) }
-        }
-        context.times.forgetTurn()
-    }
-
-    private func logSlow(_ request: AnsweredRequest, took: Nanoseconds) {
-        metrics.countSlow(request.waiter.kind)
-        func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
-            LogField("\(name)_ms", duration.count / 1_000_000)
-        }
-        func fields() -> [LogField] {
-            var fields = [
-                LogField("op", request.waiter.kind.name),
-                LogField("result", request.result.name), milliseconds("took", took),
-            ]
-            guard let stages = context.times.stages(of: request.waiter) else { return fields }
-            let received = Instant(nanoseconds: context.times.turnEnd.nanoseconds - took.count)
-            fields += [
-                LogField("group", stages.group),
-                milliseconds("propose", stages.proposed - received),
-                milliseconds("commit", stages.committed - stages.proposed),
-                milliseconds("wait", stages.applying - stages.committed),
-                milliseconds("apply", stages.applied - stages.applying),
-            ]
-            return fields
-        }
-        log.warning("slow request", fields(), event: .slowRequest)
-    }
 }

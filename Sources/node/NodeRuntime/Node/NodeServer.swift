@@ -1,5 +1,6 @@
 // A data-plane node: its replicas, its disks and its connections, on one event loop.
 
+import Configuration
 import Daemon
 import EventLoop
 import KVBase
@@ -24,68 +25,46 @@ final class NodeServer: LoopService {
     /// How often routers are told again who leads: a controller that lost sight of a leader has told
     /// them that there is no leader.
     static let reminderInterval = Nanoseconds.milliseconds(250)
-    static let unflushedBytesMax: UInt64 = 64 << 20
-    /// A replica that stopped may keep so much of its disk's log, for a version that can go on with it.
-    static let stoppedLogBytesMax: UInt64 = 1 << 30
 
     let context: NodeContext
-    let status: NodeStatus
+    private let status: NodeStatus
     let observer: (any NodeObserver)?
-    let incarnation = Host.randomSeed()
-    let vitals: any VitalsSource
+    private let incarnation = Host.randomSeed()
+    private let vitals: any VitalsSource
     /// The disks that could be opened.
     let disks: [Disk]
-    let lostDisks: [LostDisk]
     let keyring: Keyring
-    let telemetry: TelemetryReporter
-    let unwrittenBook = PendingAddressBook()
-    /// Receives the results of writing the format version to the disks. `start` creates it.
-    private(set) var marks: Mailbox<Result<DiskFormatVersions, DatabaseError>>?
+    private let telemetry: TelemetryReporter
 
     let replicas = GroupReplicas()
-    private(set) lazy var lifecycle = ReplicaLifecycle(
-        context, replicas: replicas, disks: disks, changes: changes, garbage: maintenance.garbage,
-        backup: backup, controllers: controllers, observer: observer
-    ) { [unowned self] disk, store, restored in
-        GroupReplica(
-            node: self, disk: disk, store: store, restored: restored, seed: context.random.next(),
-            now: now)
-    }
-    /// The replicas that have something to propose or apply at the end of this turn.
-    var dirty: [GroupReplica] = []
-    /// The replicas that have more to apply than fits in a turn.
-    private var postponed: [GroupReplica] = []
-    /// It is lent to the store of one replica at a time.
+    private let services: ReplicaServices
+    private let reporter: NodeReporter
+    private let lifecycle: ReplicaLifecycle
+    private let member: ClusterMember
+    private let diskSupervisor: DiskSupervisor
+    /// The batch buffer, which is lent to the store of one replica at a time.
     private let changes = EngineChanges()
-    @exclusivity(unchecked) var ticks: TickSchedule
-    var tickTimer: LoopTimer?
 
     private(set) var server: RPCServer?
     private var inbound: [InboundConnection] = []
     let sessions = RouterSessions()
-    let intake: RequestIntake
+    private let intake: RequestIntake
     let responder: Responder
-    let quorum: QuorumService
-    let hub: HubServer
-    private(set) lazy var scripts = LuaEngine()
+    private let quorum: QuorumService
+    private let hub: HubServer
 
-    let controllers: ControllerLinks
-    let costs: RequestCosts
-    let loadReporter: LoadReporter
-    var usage: UsageReporter
+    private let controllers: ControllerLinks
+    private let costs: RequestCosts
+    private let loadReporter: LoadReporter
 
-    let maintenance: Maintenance
-    let backup: BackupAgent
-    let archiveReads: ArchiveReads
-    let transfers: Transfers
-    let shardReads: ShardReadServer
-    let strainExchange: StrainExchange
+    private let maintenance: Maintenance
+    private let backup: BackupAgent
+    private let shardReads: ShardReadServer
+    private let strainExchange: StrainExchange
 
     var loop: EventLoop { context.loop }
-    var log: ComponentLog { context.log }
     var metrics: NodeMetrics { context.metrics }
     var now: Instant { context.now }
-    var formatVersion: FormatVersion { context.formatVersion }
 
     /// Opens disks and recovers replicas; blocking. `progress` gets sentences for the status line.
     init(
@@ -98,9 +77,8 @@ final class NodeServer: LoopService {
         limits.tuning.retainedBytesMax = settings.retainedBytes
         observer = environment.observer
         vitals = environment.vitals
-        ticks = TickSchedule(pauseMin: limits.tuning.tickInterval)
         let load = LoadMeter(seed: Host.randomSeed(), now: loop.now)
-        usage = UsageReporter(now: loop.now)
+        let usage = UsageReporter(now: loop.now)
         self.status = status
         let readers = Helpers(
             name: "read", countMax: settings.readThreads - 1, processors: environment.processors)
@@ -122,7 +100,6 @@ final class NodeServer: LoopService {
                 scrubBytesPerSecond: settings.scrubBytesPerSecond,
                 grantBytesMax: limits.grantBytesMax, metrics: metrics)
         }
-        lostDisks = opening.lost
         var hook: () -> Void = {}
         loop.onTurnEnd { hook() }
         let transport = RPCTransport(loop: loop)
@@ -139,15 +116,15 @@ final class NodeServer: LoopService {
         backup = BackupAgent(
             context, replicas: replicas, disks: disks, changes: changes,
             memoryBytes: environment.memoryBytes)
-        archiveReads = ArchiveReads(context, replicas: replicas)
-        transfers = Transfers(context, replicas: replicas) { [replicas] in
+        let archiveReads = ArchiveReads(context, replicas: replicas)
+        let transfers = Transfers(context, replicas: replicas) { [replicas] in
             replicas[$0]?.endpoint($1)
         }
         shardReads = ShardReadServer(context, replicas: replicas)
         strainExchange = StrainExchange(context, replicas: replicas, disks: disks)
         hub = HubServer(context, replicas: replicas)
         quorum = QuorumService(
-            context, replicas: replicas, sessions: sessions, controllers: controllers,
+            context, replicas: replicas, sessions: sessions,
             sizes: maintenance.sizes, archiveReads: archiveReads)
         costs = RequestCosts(
             context, replicas: replicas, sessions: sessions, disks: disks, vitals: vitals,
@@ -159,14 +136,40 @@ final class NodeServer: LoopService {
         intake = RequestIntake(
             context, replicas: replicas, sessions: sessions, responder: responder, costs: costs,
             quorum: quorum, disks: disks, vitals: vitals, readers: readers, observer: observer)
+        diskSupervisor = DiskSupervisor(
+            context, disks: disks, replicas: replicas, controllers: controllers, backup: backup)
+        services = ReplicaServices(
+            context: context, replicas: replicas, intake: intake, controllers: controllers,
+            turns: TurnQueue(loop, replicas: replicas),
+            ticker: Ticker(loop, pauseMin: limits.tuning.tickInterval),
+            leaderNotices: LeaderNotices(
+                context: context, replicas: replicas, sessions: sessions, costs: costs),
+            diskSupervisor: diskSupervisor, maintenance: maintenance, backup: backup,
+            archiveReads: archiveReads, transfers: transfers, shardReads: shardReads,
+            scripts: SharedLuaEngine(), observer: observer)
+        lifecycle = ReplicaLifecycle(
+            context, replicas: replicas, disks: disks, changes: changes,
+            garbage: maintenance.garbage,
+            backup: backup, controllers: controllers, observer: observer
+        ) { [services] disk, store, restored in
+            GroupReplica(store, on: disk, restored: restored, services)
+        }
+        reporter = NodeReporter(
+            services, quorum: quorum, loadReporter: loadReporter, keyring: keyring,
+            telemetry: telemetry,
+            status: status, lostDisks: opening.lost, usage: usage, incarnation: incarnation)
+        member = ClusterMember(services, lifecycle: lifecycle, quorum: quorum, reporter: reporter)
         hook = { [unowned self] in endTurn() }
 
         for disk in disks {
             disk.attach(loop)
             disk.scheduler.setLimit(context.settings.copyBytesPerSecond)
-            disk.didFail = { [unowned self] in diskFailed($0) }
+            disk.didFail = { [unowned self] in diskSupervisor.didFail($0) }
+            disk.didBecomeDurable = { [replicas] group, id, ticket in
+                if let replica = replicas[group], replica.id == id { replica.didPersist(ticket) }
+            }
         }
-        for lost in lostDisks {
+        for lost in opening.lost {
             log.error(
                 "disk failed: continuing with the remaining disks",
                 [LogField("path", lost.path), LogField("reason", lost.error.message)],
@@ -182,26 +185,29 @@ final class NodeServer: LoopService {
         context.peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in
             roundTrip.observe($0.duration)
         }
-        readAddressBook()
+        member.readAddressBook()
     }
 
-    /// Starts to serve.
     func start() throws(DatabaseError) {
         LSMReadCounts.countOnThisThread()
         try vitals.start()
         // This follows the transport's hook, so that a turn's time includes sending.
         loop.onTurnEnd { [unowned self] in costs.endTurn() }
-        marks = loop.makeMailbox(capacity: 1) { [unowned self] results in
-            for result in results { didMark(result) }
-        }
+        member.start()
+        let handlers = InboundConnection.Handlers(
+            services: services, quorum: quorum, hub: hub, strainExchange: strainExchange,
+            keyring: keyring,
+            sendInventory: { [member, keyring] in member.sendInventory(to: $0, keyring: keyring) },
+            didClose: { [unowned self] closed in inbound.removeAll { $0 === closed } })
         server = try RPCServer(
             transport: context.transport, address: context.settings.rpcAddress,
             hello: { [unowned self] in context.hello() },
             accept: { [unowned self] _ in
-                let connection = InboundConnection(node: self)
+                let connection = InboundConnection(handlers)
                 inbound.append(connection)
                 return connection
             })
+        member.listenAddress = server?.localAddress
         keyring.start { [addresses = context.settings.controllers] in addresses }
         keyring.whenReady { [unowned self] in
             guard !context.isStopping else { return }
@@ -209,44 +215,41 @@ final class NodeServer: LoopService {
                 context.settings.controllers.map {
                     ControllerLink(
                         to: $0, context, keyring: keyring, telemetry: telemetry,
-                        sizes: maintenance.sizes, delegate: self)
+                        sizes: maintenance.sizes, delegate: member)
                 })
         }
         // What recovery found to be amended in the log goes there first.
         for replica in replicas.elements { replica.step(.restarted) }
         for disk in disks { disk.spills.start(on: disk, of: replicas, loop: loop) }
-        publishStatus()
-        startTicks()
-        loop.schedule(after: Self.heartbeatInterval, repeating: Self.heartbeatInterval) {
-            [unowned self] in context.reportSoon()
+        reporter.publishStatus()
+        services.ticker.start { [unowned self] in tick() }
+        every(Self.heartbeatInterval) { $0.context.reportSoon() }
+        every(Self.reminderInterval) {
+            $0.services.leaderNotices.remindRouters()
+            $0.hub.checkLeadership()
         }
-        loop.schedule(after: Self.reminderInterval, repeating: Self.reminderInterval) {
-            [unowned self] in
-            remindRouters()
-            hub.checkLeadership()
+        every(LatencyWindow.slice) { $0.strainExchange.advance() }
+        every(TelemetryReport.interval, first: TelemetryReporter.firstReportDelay) {
+            $0.reporter.reportTelemetry()
         }
-        loop.schedule(after: LatencyWindow.slice, repeating: LatencyWindow.slice) {
-            [unowned self] in strainExchange.advance()
-        }
-        loop.schedule(
-            after: TelemetryReporter.firstReportDelay, repeating: TelemetryReport.interval
-        ) {
-            [unowned self] in reportTelemetry()
-        }
-        loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
-            everySecond()
-        }
+        every(.seconds(1)) { $0.everySecond() }
         if context.settings.dataBackup != nil {
-            loop.schedule(
-                after: ChangeCapture.tickInterval, repeating: ChangeCapture.tickInterval
-            ) { [unowned self] in backup.capture?.tick() }
+            every(ChangeCapture.tickInterval) { $0.backup.capture?.tick() }
         }
     }
 
-    func receive(_ message: PeerMessage, from sender: NodeID) {
-        metrics.peerMessages.increment()
-        guard let replica = replicas[message.group], replica.id == message.to else { return }
-        replica.receive(message.message, from: message.from, node: sender)
+    private func every(
+        _ interval: Nanoseconds, first: Nanoseconds? = nil, _ body: @escaping (NodeServer) -> Void
+    ) {
+        loop.schedule(after: first ?? interval, repeating: interval) { [unowned self] in body(self)
+        }
+    }
+
+    /// Applies the settings that may change while the node runs.
+    func reload(_ wanted: Settings) {
+        context.settings.follow(wanted)
+        context.times.slowBound.duration = context.settings.slowRequest
+        diskSupervisor.applyCopyLimit()
     }
 
     // MARK: The turn
@@ -255,15 +258,14 @@ final class NodeServer: LoopService {
         intake.readDeferredFrames()
         // Proposing and applying may dirty replicas again (a group of one commits on its own).
         var rounds = 0
-        while !dirty.isEmpty || shardReads.hasOwnResponses, rounds < 16 {
+        while !services.turns.isEmpty || shardReads.hasOwnResponses, rounds < 16 {
             shardReads.deliverOwnResponses()
-            var batch: [GroupReplica] = []
-            swap(&batch, &dirty)
+            let batch = services.turns.removeAll()
             for (index, replica) in batch.enumerated() {
-                replica.isDirty = false
+                replica.raft.isDirty = false
                 replica.propose()
                 replica.applyCommitted(before: batch[(index + 1)...])
-                replica.continueTransactions()
+                replica.importer.continueTransactions()
             }
             rounds += 1
         }
@@ -276,41 +278,29 @@ final class NodeServer: LoopService {
         }
         context.shares = TurnShares()
         intake.laneScheduler.endTurn()
-        measureResponses()
+        responder.measureResponses()
         sessions.flush()
         context.peers.flush()
     }
 
-    /// Lets a replica go on applying in the next turn, after whatever else has arrived.
-    func postpone(_ replica: GroupReplica) {
-        if postponed.isEmpty {
-            loop.schedule(after: .zero) { [unowned self] in
-                var batch: [GroupReplica] = []
-                swap(&batch, &postponed)
-                // Another one is first each time: that one may use up what they share of the turn.
-                batch.append(batch.removeFirst())
-                let others = exchange(&dirty, with: [])
-                for replica in others { replica.isDirty = false }
-                for replica in batch { replica.resumeApplying() }
-                for replica in others { replica.markDirty() }
-            }
-        }
-        if !postponed.contains(where: { $0 === replica }) { postponed.append(replica) }
+    /// Returns when the next tick has work. Maintenance takes a step with each tick, and the first tick after it has begun
+    /// notices it.
+    private func tick() -> Instant {
+        status.countTick()
+        diskSupervisor.probe()
+        let now = now
+        for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
+        diskSupervisor.tick()
+        quorum.tick(lifecycle.rollbackGuard)
+        maintenance.garbage.step(isBackupRecovering: backup.capture?.uploader.isRecovering == true)
+        guard !replicas.hasOwners, maintenance.garbage.isEmpty else { return .origin }
+        return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
     }
 
     private func everySecond() {
-        for disk in disks where disk.failure == nil {
-            disk.measure()
-            if !context.isStopping { disk.spills.enforceLimits(on: disk, of: replicas) }
-            disk.reclaimIfDue()
-            disk.relieveTree()
-            maintenance.tombstones.resume(on: disk)
-            if let warning = disk.log.takeWarning() { log.warning(warning) }
-            if disk.engineFigures.unflushedBytes > Self.unflushedBytesMax { checkpoint(disk) }
-        }
+        diskSupervisor.maintain(resuming: maintenance.tombstones)
         for replica in replicas.elements {
-            replica.settledWrites.age(at: now)
-            replica.respondOverdue()
+            replica.writes.expire()
             if replica.disk.isSpent, replica.holdsDroppedTable {
                 replica.disk.releaseReserves()
             }
@@ -318,42 +308,17 @@ final class NodeServer: LoopService {
         }
         maintenance.scanShards()
         loadReporter.measure(canReport: controllers.canReport)
-        ping()
-        transfers.closeSilentLinks()
+        // Pings travel beside the data path, one to each peer, however many groups there are.
+        context.peers.ping()
+        controllers.ping(clockOffset: context.clockOffset.value(at: now))
+        services.transfers.closeSilentLinks()
         maintenance.scrubs.tick()
-        markDisks()
+        member.markDisks()
         backup.reportProgress()
-        archiveReads.releaseIdleReaders()
+        services.archiveReads.releaseIdleReaders()
         quorum.restores.tick()
         backup.copyPages()
-        publishStatus()
-    }
-
-    func checkpoint(_ disk: Disk) {
-        disk.checkpoint(
-            replicas.elements.filter { $0.disk === disk && !$0.isFailed },
-            backedUp: backup.capture?.uploader.neededLog(at: now))
-        guard disk.failure == nil, disk.log.bytesSinceOldestNeeded > Self.stoppedLogBytesMax
-        else { return }
-        for replica in replicas.elements where replica.disk === disk && replica.isFailed {
-            guard disk.log.giveUp(group: replica.group, committed: replica.committedElsewhere)
-            else { continue }
-            log.warning(
-                "discarding the log of a stopped replica to free disk space: other replicas have it",
-                [LogField("group", replica.group), LogField("path", disk.path)])
-        }
-    }
-
-    private func diskFailed(_ disk: Disk) {
-        guard let error = disk.failure else { return }
-        log.error(
-            "disk failed: its replicas stop until the node is restarted",
-            [LogField("path", disk.path), LogField("reason", error.message)], event: .diskFailed)
-        // What a scrub found in the log is counted as that.
-        let isInLog = if case .damaged(_, inLog: true) = disk.scrub.outcome { true } else { false }
-        if error.fault == .damaged, !isInLog { metrics.engineChecksumFailures.increment() }
-        for replica in replicas.elements where replica.disk === disk { replica.fail(error) }
-        context.reportSoon()
+        reporter.publishStatus()
     }
 
     private func peerLost(_ peer: NodeID, _ reason: DatabaseError?) {
@@ -366,12 +331,91 @@ final class NodeServer: LoopService {
         }
     }
 
-    func forget(_ connection: InboundConnection) { inbound.removeAll { $0 === connection } }
-
-    /// Replicas refer to the node, so a process that outlives the node calls this after `close`.
+    /// Replicas and their registry refer to each other, so a process that outlives the node calls this after `close`.
     func releaseReplicas() {
-        (dirty, postponed) = ([], [])
         replicas.removeAll()
         maintenance.garbage.removeAll()
+    }
+
+    // How a node ends: its leaderships go to others first, and all that it logged is answered, so that a
+    // planned restart costs clients no more than a moment.
+
+    /// How long a stopping node tries to transfer its leaderships before it refuses requests.
+    private static let handOverTime = Nanoseconds.seconds(2)
+    /// How long a stopping node waits for logged requests to complete. Routers do not wait longer than this.
+    private static let responseTime = Nanoseconds.seconds(6)
+    /// How long routers get to read the last frames.
+    private static let lingerTime = Nanoseconds.milliseconds(500)
+
+    /// Hands leaderships over, answers what is logged, says goodbye, and ends the loop.
+    func stop() {
+        guard !context.isStopping else { return }
+        context.isStopping = true
+        server?.close()
+        let began = now
+        // Leaderships that come back from nodes that stop too are not handed on again.
+        var leading = replicas.elements.filter(\.isLeader)
+        handOver(leading)
+        var timer: LoopTimer?
+        timer = loop.schedule(after: .milliseconds(20), repeating: .milliseconds(20)) {
+            [unowned self] in
+            leading.removeAll { !$0.isLeader }
+            // One that has just started may take a moment to follow closely.
+            let handable = leading.filter { $0.hasSuccessor(at: now) }
+            handOver(handable)
+            reporter.publishStatus()
+            context.refusesRequests = handable.isEmpty || now - began >= Self.handOverTime
+            let isAnswered = !replicas.elements.contains(where: \.writes.requests.hasLogged)
+            guard context.refusesRequests && isAnswered || now - began >= Self.responseTime else {
+                return
+            }
+            timer?.cancel()
+            closeSessions()
+        }
+    }
+
+    /// Skips groups that have no up-to-date follower, or a leadership transfer under way.
+    private func handOver(_ leading: [GroupReplica]) {
+        for replica in leading {
+            guard let target = replica.bestSuccessor(at: now) else { continue }
+            replica.step(.transferLeadership(to: target))
+        }
+    }
+
+    /// Answers the remaining requests, tells routers that nothing more happens here, and ends the loop.
+    private func closeSessions() {
+        reporter.reportTelemetry(isLast: true)
+        // First: they need not hear of replicas that end.
+        controllers.close()
+        let reason = DatabaseError.nodeStops
+        for replica in replicas.elements { replica.end(reason) }
+        for session in sessions.all {
+            session.flush()
+            if session.connection.peer?.role == .router {
+                session.connection.send(.finished) { _ in }
+            }
+            session.connection.close(reason, linger: Self.lingerTime)
+        }
+        let deadline = now + Self.lingerTime
+        loop.schedule(after: .zero, repeating: .milliseconds(5)) { [unowned self] in
+            guard sessions.count == 0 || now >= deadline else { return }
+            context.peers.close()
+            loop.stop()
+        }
+    }
+
+    /// After the loop ended: flushes and closes the disks.
+    func close() {
+        // Views of an engine must be gone before it closes.
+        for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
+        for replica in replicas.elements { replica.snapshots.end() }
+        backup.close()
+        services.archiveReads.close()
+        maintenance.digests.close()
+        context.jobs.close()
+        vitals.close()
+        telemetry.close()
+        keyring.close()
+        for disk in disks { disk.close() }
     }
 }

@@ -6,8 +6,8 @@ import NodeCore
 import ShardCore
 import ValueCore
 
-/// Its operations can still abort it when it is applied, so later programs cannot build on the program's effects. It is
-/// therefore logged like any transaction, as an ordinary write to each key that the program has used.
+/// A transaction on tables that contains a program. Its operations can still abort it when it is applied, so later programs
+/// cannot build on the program's effects. It is logged as an ordinary write to each key that the program has used.
 struct EnclosingTransaction {
     private static let tooLarge = DatabaseError(
         .tooLarge,
@@ -21,10 +21,11 @@ struct EnclosingTransaction {
 
     var byteCount: Int { request.count }
 
-    /// False if it has to wait, as in `takeUpdate`. `keyHashes`: of the storage keys that the program has read.
+    /// Queues the transaction, or returns false if it must wait. `keyHashes` are the hashes of the storage keys that the
+    /// program has read.
     func log(
         _ output: ProgramRunner.Output, keyHashes: [UInt64], for waiter: Waiter,
-        at replica: GroupReplica
+        to writes: WritePipeline, at now: Instant
     ) throws(DatabaseError) -> Bool {
         // The program has checked the room for its effects. Their size only limits the reads that wait for them.
         var demand = WriteDemand()
@@ -35,9 +36,9 @@ struct EnclosingTransaction {
         }
         return try Self.decode(replacingProgram(with: output)) {
             (operation, transaction) throws(DatabaseError) in
-            try replica.log(
+            try writes.log(
                 operation, transaction, waiter,
-                lookingUntil: replica.node.now + TurnShares.engineShare, programKeys: keys)
+                lookingUntil: now + TurnShares.engineShare, programKeys: keys)
         }
     }
 
@@ -74,10 +75,8 @@ struct EnclosingTransaction {
     private static func decode<Value>(
         _ bytes: Bytes, _ body: (ClientOperation, Transaction) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
-        try bytes.withRawBytes { (bytes) throws(DatabaseError) in
-            var reader = ByteReader(bytes)
-            let operation = try ClientOperation(from: &reader)
-            reader = ByteReader(operation.value)
+        try bytes.withOperation { (operation) throws(DatabaseError) in
+            var reader = ByteReader(operation.value)
             return try body(operation, Transaction(from: &reader))
         }
     }

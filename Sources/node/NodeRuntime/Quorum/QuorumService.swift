@@ -13,7 +13,7 @@ import WireProtocol
 
 /// The origin of a request.
 enum RangeRequester {
-    /// By the connection that it came in.
+    /// A router, identified by the connection of the request.
     case router(Waiter)
     case node(NodeID)
     /// This node's own (`AntiEntropyWorkers`).
@@ -33,7 +33,6 @@ final class QuorumService {
     private let context: NodeContext
     private let replicas: GroupReplicas
     private let sessions: RouterSessions
-    private let controllers: ControllerLinks
     /// The requests that are in a log or on their way there, by the token of their waiter.
     private var waiting: [UInt64: (requester: RangeRequester, number: UInt64)] = [:]
     private var lastToken: UInt64 = 0
@@ -44,10 +43,10 @@ final class QuorumService {
 
     init(
         _ context: NodeContext, replicas: GroupReplicas, sessions: RouterSessions,
-        controllers: ControllerLinks, sizes: SizeScanner, archiveReads: ArchiveReads
+        sizes: SizeScanner, archiveReads: ArchiveReads
     ) {
         (self.context, self.replicas) = (context, replicas)
-        (self.sessions, self.controllers) = (sessions, controllers)
+        self.sessions = sessions
         antiEntropy = AntiEntropyWorkers(context, replicas: replicas, sizes: sizes)
         restores = QuorumRestores(context, replicas: replicas, archiveReads: archiveReads)
         antiEntropy.send = { [unowned self] in send($0, to: $1) }
@@ -76,7 +75,7 @@ final class QuorumService {
         do throws(DatabaseError) {
             guard request.content.mayChange else {
                 context.metrics.rangeReads.increment()
-                if let content = try replica.store.response(request) {
+                if let content = try replica.store.respond(to: request) {
                     respond(requester, request.number, epoch, content)
                 } else {
                     count(request, in: replica, for: requester)
@@ -100,7 +99,8 @@ final class QuorumService {
         }
     }
 
-    /// What another owner has already may take more of a disk than a new write, as followers do: else it could not be read.
+    /// The reply if the disk lacks space for a request. A record that another owner already has may use more of the disk than a
+    /// new write, or it could not be read.
     private func lackOfSpace(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
         guard request.content.needsSpace else { return nil }
         if replica.store.ranges?[request.shard]?.isHintReplica == true {
@@ -115,13 +115,13 @@ final class QuorumService {
         return replica.disk.lackOfSpace.map { .refused($0) }
     }
 
-    /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
-    /// all of them get, where the shard is looked after. A page of a list counts at each owner that reads it.
+    /// Counts a request so that the sums over all owners match what clients asked for: a read where its value is requested, a
+    /// write at the owner that runs anti-entropy, and a list page at each owner that reads it.
     private func countLoad(_ request: QuorumRequest, in replica: GroupReplica) {
         guard let owned = replica.store.state.shards[request.shard] else { return }
         func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
             key.withUnsafeBytes {
-                replica.counter.count(
+                replica.writes.counter.count(
                     owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes, .noOne)
             }
         }
@@ -131,7 +131,7 @@ final class QuorumService {
         where antiEntropy.isAssigned(request.shard):
             count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
         case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
-        case .page: replica.counter.countList([owned], from: [], .noOne)
+        case .page: replica.writes.counter.countList([owned], from: [], .noOne)
         default: break
         }
     }
@@ -143,7 +143,7 @@ final class QuorumService {
         step.encode(for: replica.group, into: &writer)
         do throws(DatabaseError) {
             try writer.bytes.withRawBytes { (bytes) throws(DatabaseError) in
-                try replica.enqueue(bytes, keyHash: nil, waiter: waiter)
+                try replica.writes.enqueue(bytes, keyHash: nil, waiter: waiter)
             }
         } catch {
             _ = removeWaiting(waiter)
@@ -151,13 +151,13 @@ final class QuorumService {
         }
     }
 
-    /// A router that does not take its answers gets no more.
+    /// Whether the requester is a router that has too many unsent responses.
     private func isBusy(_ requester: RangeRequester) -> Bool {
         guard case .router(let waiter) = requester else { return false }
         return sessions[waiter]?.isBusy(for: .max) ?? true
     }
 
-    /// Sums that are finer than those that are kept.
+    /// Responds to a comparison that needs finer sums than the stored ones.
     private func count(
         _ request: QuorumRequest, in replica: GroupReplica, for requester: RangeRequester
     ) {
@@ -217,32 +217,25 @@ final class QuorumService {
         return isWhole ? parts.parts : nil
     }
 
-    /// `NodeCommand.Action.hold`.
+    /// Carries out `NodeCommand.Action.hold`.
     func hold(
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
         _ policy: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
-    ) {
+    ) throws(DatabaseError) {
         guard let replica = replicas[owner: id], !replica.isFailed else {
-            return controllers.finish(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not on this node"))
+            throw DatabaseError(.refused, "replica \(id) is not on this node")
         }
         guard replica.core.canPropose else {
-            return controllers.finish(
-                waiter,
-                error: DatabaseError(
-                    .unavailable, "replica \(id) has just started and is not ready; retry shortly"))
+            throw DatabaseError(
+                .unavailable, "replica \(id) has just started and is not ready; retry shortly")
         }
-        do throws(DatabaseError) {
-            let step = RangeStep(
-                shard: shard.id, epoch: placement.epoch,
-                .hold(shard, partitioning, placement, policy, isFirst: isFirst))
-            try propose(step, in: replica, waiter)
-        } catch {
-            controllers.finish(waiter, error: error)
-        }
+        let step = RangeStep(
+            shard: shard.id, epoch: placement.epoch,
+            .hold(shard, partitioning, placement, policy, isFirst: isFirst))
+        try propose(step, in: replica, waiter)
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     /// `payload`: a `QuorumReply` whose number is not filled in.
     func respondToRangeRequest(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
@@ -252,7 +245,7 @@ final class QuorumService {
         respond(requester, number, made.epoch, made.content)
     }
 
-    /// What became of a request is not said when it may have been logged: its sender then counts it as lost.
+    /// Fails a request. If it may have been logged, no response is sent, and its sender counts it as lost.
     func respondToRangeRequest(_ waiter: Waiter, error: DatabaseError) {
         guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
@@ -269,14 +262,16 @@ final class QuorumService {
             content: content)
         switch requester {
         case .router(let waiter):
-            context.times.recordRange(cameAt: waiter.received)
+            context.times.recordRange(receivedAt: waiter.received)
             sessions.session(of: waiter)?.respond(as: .quorumAnswers) { response.encode(into: &$0) }
         case .node(let node):
             context.peers.send(.quorumAnswers, to: node) { response.encode(into: &$0) }
         case .local:
-            // Who asks is still at it.
+            // The requester is still running, so it gets the response in the next turn.
             if ownResponses.isEmpty {
-                context.loop.schedule(after: .zero) { [unowned self] in takeOwnResponses() }
+                context.loop.schedule(after: .zero) { [unowned self] in
+                    for response in exchange(&ownResponses, with: []) { receive(response) }
+                }
             }
             ownResponses.append(response)
         }
@@ -286,13 +281,7 @@ final class QuorumService {
         waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
     }
 
-    private func takeOwnResponses() {
-        let responses = ownResponses
-        ownResponses = []
-        for response in responses { receive(response) }
-    }
-
-    /// To what this node has asked.
+    /// Handles the response to a request of this node.
     func receive(_ response: QuorumReply) {
         if !restores.receive(response) { antiEntropy.receive(response) }
     }
@@ -310,7 +299,6 @@ final class QuorumService {
 
     // MARK: Maintenance
 
-    /// Called every tick.
     func tick(_ rollbackGuard: RollbackGuard) {
         for replica in replicas.owners where !replica.isFailed {
             if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
@@ -351,7 +339,7 @@ extension QuorumRequest.Content {
         }
     }
 
-    /// Deletes are always taken.
+    /// Whether the request needs disk space. Deletes are always accepted.
     fileprivate var needsSpace: Bool {
         switch self {
         case .key(_, .store(let record, _)): !record.values.isEmpty

@@ -8,7 +8,7 @@ import StorageAPI
 
 /// What a store holds beside records.
 struct StoreContents {
-    /// Its number. A snapshot is received into a store of its own, which then takes the place of this one.
+    /// The store's id. A snapshot is received into a new store, which then replaces this one.
     var id: StoreID
     var state: GroupState
     /// Ranges whose records are still to be deleted, oldest first.
@@ -17,7 +17,7 @@ struct StoreContents {
     var sweeps: [KeyRange] = []
     /// Its records may differ from those of the other replicas (Resync.swift).
     var isSuspect = false
-    /// Not stored.
+    /// Hints for running imports.
     var importHints = ImportHints()
 }
 
@@ -40,7 +40,7 @@ final class ReplicaStore {
     /// Nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
     var readers = SnapshotReaders()
-    /// While another replica is being filled.
+    /// The journal of changed keys, kept while another replica pulls a snapshot.
     @exclusivity(unchecked) var journal: ChangeJournal?
     /// `install` has switched to another store, which is not durable yet.
     @exclusivity(unchecked) var isSwitching = false
@@ -69,6 +69,8 @@ final class ReplicaStore {
     var garbage: [KeyRange] { contents.garbage }
     var sweeps: [KeyRange] { contents.sweeps }
     var isSuspect: Bool { contents.isSuspect }
+    /// False for a replica of quorum shards (`RangeStore`), which is the only member and the leader of its own log.
+    var isRaftGroup: Bool { ranges == nil }
 
     /// The size of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
     var estimatedDiskBytes: UInt64? {
@@ -100,7 +102,7 @@ final class ReplicaStore {
 
     // MARK: Writing
 
-    /// What follows is added to `changes`, and to nothing else until it is committed.
+    /// Opens a batch. Writes go to `changes`, and take effect only with `commit`.
     func begin() {
         changes.begin(contents)
         ranges?.beginBatch()
@@ -219,6 +221,18 @@ extension StorageKey {
         guard owned.shard.range.contains(routedKey) else {
             throw DatabaseError(
                 .staleEpoch, "misrouted request: the key is not in shard \(owned.shard.id)")
+        }
+    }
+}
+
+extension Bytes {
+    /// Lends `body` the operation that these bytes encode. Throws if they are malformed.
+    func withOperation<Result>(_ body: (ClientOperation) throws(DatabaseError) -> Result)
+        throws(DatabaseError) -> Result
+    {
+        try withRawBytes { (bytes) throws(DatabaseError) in
+            var reader = ByteReader(bytes)
+            return try body(ClientOperation(from: &reader))
         }
     }
 }
