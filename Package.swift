@@ -463,7 +463,10 @@ package.targets += tests([
     "BackupCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ValueCore",
     ],
-    "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
+    "RouterCoreTests": [
+        "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "NodeCore",
+        "RouterCore", "RESP", "WireProtocol", "RedisCommands", "LeaderCommands",
+    ],
     "ControllerCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
         "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit", "BalanceCore",
@@ -508,10 +511,6 @@ package.targets += tests([
         "WireProtocol", "EventLoop", "Metrics", "SystemdSupport", "NodeRuntime", "TestKit",
         "StorageKit", "LeaderCommands", "RESP", "TelemetryCore",
         "Configuration", "Daemon", "RPC", "ReplicatedLog",
-    ],
-    "SessionCoreTests": [
-        "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
-        "RouterCore", "RESP", "WireProtocol", "RedisCommands", "LeaderCommands",
     ],
     "RouterRuntimeTests": [
         "KVBase", "SecurityCore", "Cryptography", "RouterCore", "EventLoop", "RouterRuntime",
