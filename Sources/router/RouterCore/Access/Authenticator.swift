@@ -13,15 +13,15 @@ final class Authenticator {
     private let connection: Connection
     private let pipeline: Pipeline
     private let usage: UsageRecorder
-    private let programs: ProgramExecutor
+    private let executors: LazyExecutors
 
     init(
         _ connection: Connection, _ pipeline: Pipeline, _ usage: UsageRecorder,
-        _ programs: ProgramExecutor
+        _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.connection, self.pipeline, self.usage) = (connection, pipeline, usage)
-        self.programs = programs
+        self.executors = executors
     }
 
     private func setAccount(_ account: Account?, _ credential: Authentication.Credential) {
@@ -83,7 +83,7 @@ final class Authenticator {
             return former.permissions.cover(wanted, on: name)
                 && current?.permissions.cover(wanted, on: name) != true
         }
-        programs.reauthorize()
+        executors.existing.programs?.reauthorize()
     }
 
     // MARK: Limits

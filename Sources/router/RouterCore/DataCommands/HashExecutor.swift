@@ -15,29 +15,25 @@ final class HashExecutor {
     private let tableWaiter: TableWaiter
     private let sender: OperationSender
     private let collector: ReplyCollector
-    private let scans: ScanExecutor
-    private let inlineHashes: InlineHashExecutor
-    private let programs: ProgramExecutor
+    private let executors: LazyExecutors
 
     init(
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
         _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
-        _ collector: ReplyCollector, _ scans: ScanExecutor, _ inlineHashes: InlineHashExecutor,
-        _ programs: ProgramExecutor
+        _ collector: ReplyCollector, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
         (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
-        (self.collector, self.scans, self.inlineHashes) = (collector, scans, inlineHashes)
-        self.programs = programs
+        (self.collector, self.executors) = (collector, executors)
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            if evaluation.takesHashes { return try programs.execute(command, id) }
-            return try inlineHashes.get(request, command, id)
+            if evaluation.takesHashes { return try executors.programs.execute(command, id) }
+            return try executors.inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
         let flags = id.traits.projection!.flags
@@ -53,11 +49,11 @@ final class HashExecutor {
     {
         guard keyspace.isTable(command[1]) else {
             if id.traits.target == .fields, evaluation.takesHashes {
-                return try programs.execute(command, id)
+                return try executors.programs.execute(command, id)
             }
-            return try inlineHashes.scan(request, command, id)
+            return try executors.inlineHashes.scan(request, command, id)
         }
-        try scans.scan(request, table: command.bytes(1), id)
+        try executors.scans.scan(request, table: command.bytes(1), id)
     }
 
     func put(_ request: PutRequest, ifAbsent: Bool, _ command: ParsedCommand, _ id: CommandID)
@@ -144,8 +140,8 @@ final class HashExecutor {
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try createTable(for: command)
         }
-        if evaluation.takesHashes { return try programs.execute(command, id) }
-        try inlineHashes.update(fields(), if: condition, command, id)
+        if evaluation.takesHashes { return try executors.programs.execute(command, id) }
+        try executors.inlineHashes.update(fields(), if: condition, command, id)
     }
 
     /// Runs the command again once its table exists. An inline hash is converted, and a string is an error.

@@ -20,20 +20,20 @@ final class KeyExecutor {
     private let sender: OperationSender
     private let collector: ReplyCollector
     private let replay: CommandReplay
-    private let scans: ScanExecutor
     private let multiKey: MultiKeyExecutor
+    private let executors: LazyExecutors
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
         _ pipeline: Pipeline, _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter,
         _ sender: OperationSender, _ collector: ReplyCollector, _ replay: CommandReplay,
-        _ scans: ScanExecutor, _ multiKey: MultiKeyExecutor
+        _ multiKey: MultiKeyExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
         (self.pipeline, self.controllerRequests) = (pipeline, controllerRequests)
         (self.tableWaiter, self.sender, self.collector) = (tableWaiter, sender, collector)
-        (self.replay, self.scans, self.multiKey) = (replay, scans, multiKey)
+        (self.replay, self.multiKey, self.executors) = (replay, multiKey, executors)
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
@@ -63,7 +63,7 @@ final class KeyExecutor {
         guard pipeline.isMapConfirmed || keyspace.keyRoute(.noBytes) != nil else {
             return tableWaiter.confirmMap(command)
         }
-        try scans.scan(parse(command), table: nil, id)
+        try executors.scans.scan(parse(command), table: nil, id)
     }
 
     func put(_ request: PutRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)

@@ -26,24 +26,24 @@ final class RecordExecutor {
     private let quorum: QuorumSender
     private let sender: OperationSender
     private let collector: ReplyCollector
-    private let inlineHashes: InlineHashExecutor
     private let hashes: HashExecutor
+    private let executors: LazyExecutors
 
     init(
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
         _ tableWaiter: TableWaiter, _ quorum: QuorumSender, _ sender: OperationSender,
-        _ collector: ReplyCollector, _ inlineHashes: InlineHashExecutor, _ hashes: HashExecutor
+        _ collector: ReplyCollector, _ hashes: HashExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
         (self.tableWaiter, self.quorum, self.sender) = (tableWaiter, quorum, sender)
-        (self.collector, self.inlineHashes, self.hashes) = (collector, inlineHashes, hashes)
+        (self.collector, self.hashes, self.executors) = (collector, hashes, executors)
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         guard let route = keyspace.tableRoute(command, key: command[2]) else {
-            return try inlineHashes.get(request, command, id)
+            return try executors.inlineHashes.get(request, command, id)
         }
         if request.isQuorum || request.stalenessMax != nil, quorum.mayMissWrites(route) {
             throw DatabaseError(
@@ -89,7 +89,7 @@ final class RecordExecutor {
             if let expected = options.expected, expected != .zero, tableWaiter.isKnownHash(command),
                 router.formatVersion < .hashConversion
             {
-                return try inlineHashes.changeRecord(
+                return try executors.inlineHashes.changeRecord(
                     .set(command[3]), if: expected, acks: acks, command, id)
             }
             return try hashes.createTable(for: command)
@@ -164,7 +164,7 @@ final class RecordExecutor {
             ? pipeline.isMapConfirmed
             : expected != nil && pipeline.isHashFound && router.formatVersion < .hashConversion
         if isInPlace, keyspace.keyRoute(command[1]) != nil {
-            return try inlineHashes.changeRecord(.remove, if: expected, command, id)
+            return try executors.inlineHashes.changeRecord(.remove, if: expected, command, id)
         }
         if pipeline.isMapConfirmed {
             guard expected == nil else {

@@ -16,34 +16,27 @@ final class CommandDispatcher {
     private let replay: CommandReplay
     private let multiKey: MultiKeyExecutor
     private let keys: KeyExecutor
-    private let pubSub: PubSubExecutor
-    private let evaluator: TransactionEvaluator
-    private let programs: ProgramExecutor
     private let hashes: HashExecutor
     private let records: RecordExecutor
-    private let databases: DatabaseCommands
-    private let exchange: ExchangeExecutor
+    private let executors: LazyExecutors
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
         _ pipeline: Pipeline, _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter,
         _ replay: CommandReplay, _ multiKey: MultiKeyExecutor, _ keys: KeyExecutor,
-        _ pubSub: PubSubExecutor, _ evaluator: TransactionEvaluator, _ programs: ProgramExecutor,
-        _ hashes: HashExecutor, _ records: RecordExecutor, _ databases: DatabaseCommands,
-        _ exchange: ExchangeExecutor
+        _ hashes: HashExecutor, _ records: RecordExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.connection, self.keyspace, self.transaction) = (connection, keyspace, transaction)
         (self.pipeline, self.evaluation, self.tableWaiter) = (pipeline, evaluation, tableWaiter)
-        (self.replay, self.multiKey, self.keys, self.pubSub) = (replay, multiKey, keys, pubSub)
-        (self.evaluator, self.programs, self.hashes) = (evaluator, programs, hashes)
-        (self.records, self.databases, self.exchange) = (records, databases, exchange)
+        (self.replay, self.multiKey, self.keys) = (replay, multiKey, keys)
+        (self.hashes, self.records, self.executors) = (hashes, records, executors)
     }
 
     /// Whether the command could overtake an earlier one that may be sent again.
     func mustWait(_ command: ParsedCommand) -> Bool {
         replay.blocks(command) || multiKey.blocks(command)
-            || programs.blocks(command) { isEvaluated(command, $0) }
+            || executors.existing.programs?.blocks(command) { isEvaluated(command, $0) } ?? false
     }
 
     /// Checks the name, the arity and the permissions. Nil after an error reply.
@@ -58,7 +51,9 @@ final class CommandDispatcher {
             pipeline.reply(arityError(command, id))
             return nil
         }
-        if pubSub.isRestricted, !pubSub.admits(id) { return nil }
+        if let pubSub = executors.existing.pubSub, pubSub.isRestricted, !pubSub.admits(id) {
+            return nil
+        }
         if id.definition.spec.isOpen { return id }
         guard connection.isFree || connection.account != nil else {
             pipeline.refuseUnauthenticated()
@@ -84,14 +79,16 @@ final class CommandDispatcher {
                 return pipeline.postpone(command, .waitingForEarlier)
             }
         }
-        guard keyspace.database.hasTables || databases.admitsKeys(of: command, id) else { return }
+        guard keyspace.database.hasTables || executors.databases.admitsKeys(of: command, id) else {
+            return
+        }
         guard let id = variant(of: id, command) else { return }
         do throws(DatabaseError) {
             if id.traits.usesRecords, namesReservedKey(command, id) { throw .reservedKey }
             switch id.definition.body {
             case .session(let handler) where !isEvaluated: runLocally(handler)
             case .store(let operation) where !isEvaluated: try perform(operation, command, id)
-            default: try programs.execute(command, id)
+            default: try executors.programs.execute(command, id)
             }
         } catch {
             pipeline.reply(error)
@@ -103,14 +100,15 @@ final class CommandDispatcher {
     private func isEvaluated(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if evaluation.isRequired(id) { return true }
         guard
-            !programs.isEmpty || transaction.isPlanning || pipeline.deferred.needsEvaluation
+            executors.existing.programs?.isEmpty == false || transaction.isPlanning
+                || pipeline.deferred.needsEvaluation
         else { return false }
         return joins(command, id)
     }
 
     private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if transaction.isPlanning {
-            guard let need = evaluator.need else { return false }
+            guard let need = executors.existing.evaluator?.need else { return false }
             if need != .required, id.traits.usesRecords, evaluation.isPlanned(command, id) {
                 return false
             }
@@ -125,7 +123,7 @@ final class CommandDispatcher {
             return evaluation.hasPages && !evaluation.createsTable(command, id)
         }
         if id.traits.target == .records {
-            return keyspace.database.hasTables && programs.endsWithRecords(of: command[1])
+            return keyspace.database.hasTables && executors.programs.endsWithRecords(of: command[1])
         }
         // Commands on several keys have higher limits than a program.
         return id.isAdaptable && id.hasOneKey(command)
@@ -158,7 +156,8 @@ final class CommandDispatcher {
             }
         case .put(let ifAbsent, let parse):
             switch target {
-            case .keys where ifAbsent: try exchange.putIfAbsent(parse(command), command, id)
+            case .keys where ifAbsent:
+                try executors.exchange.putIfAbsent(parse(command), command, id)
             case .keys: try keys.put(parse(command), command, id)
             case .fields: try hashes.put(parse(command), ifAbsent: ifAbsent, command, id)
             case .records: try records.put(parse(command).options, command, id)
@@ -174,7 +173,7 @@ final class CommandDispatcher {
             case .keys: try keys.update(parse(command), command, id)
             case .fields, .records: try hashes.update(parse(command), command, id)
             }
-        case .copy(let parse): try exchange.copy(parse(command), command, id)
+        case .copy(let parse): try executors.exchange.copy(parse(command), command, id)
         }
     }
 

@@ -16,15 +16,8 @@ final class ResponseHandler: PipelineDelegate {
     private let droppedTables: DroppedTables
     private let collector: ReplyCollector
     private let replay: CommandReplay
-    private let scans: ScanExecutor
     private let multiKey: MultiKeyExecutor
-    private let inlineHashes: InlineHashExecutor
-    private let standalone: StandaloneProgram
-    private let evaluator: TransactionEvaluator
-    private let programs: ProgramExecutor
-    private let exchange: ExchangeExecutor
-    private let dividedBlock: DividedBlockExecutor
-    private let transactions: TransactionExecutor
+    private let executors: LazyExecutors
 
     /// A write was acknowledged while only the leader had it, so it may be lost.
     private(set) var hasUnconfirmedWrite = false
@@ -32,19 +25,13 @@ final class ResponseHandler: PipelineDelegate {
     init(
         _ transaction: ClientTransaction, _ pipeline: Pipeline, _ usage: UsageRecorder,
         _ tableWaiter: TableWaiter, _ droppedTables: DroppedTables, _ collector: ReplyCollector,
-        _ replay: CommandReplay, _ scans: ScanExecutor, _ multiKey: MultiKeyExecutor,
-        _ inlineHashes: InlineHashExecutor, _ standalone: StandaloneProgram,
-        _ evaluator: TransactionEvaluator, _ programs: ProgramExecutor,
-        _ exchange: ExchangeExecutor, _ dividedBlock: DividedBlockExecutor,
-        _ transactions: TransactionExecutor
+        _ replay: CommandReplay, _ multiKey: MultiKeyExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.transaction, self.pipeline, self.usage) = (transaction, pipeline, usage)
         (self.tableWaiter, self.droppedTables) = (tableWaiter, droppedTables)
-        (self.collector, self.replay, self.scans) = (collector, replay, scans)
-        (self.multiKey, self.inlineHashes, self.standalone) = (multiKey, inlineHashes, standalone)
-        (self.evaluator, self.programs, self.exchange) = (evaluator, programs, exchange)
-        (self.dividedBlock, self.transactions) = (dividedBlock, transactions)
+        (self.collector, self.replay) = (collector, replay)
+        (self.multiKey, self.executors) = (multiKey, executors)
         pipeline.delegate = self
     }
 
@@ -52,23 +39,33 @@ final class ResponseHandler: PipelineDelegate {
     func receiveFromNode(_ destination: Destination, _ response: OperationResponse) {
         invariant(destination.client == pipeline.client)
         guard pipeline.isWaiting(for: destination) else { return }
-        if dividedBlock.isWaiting(for: destination) {
-            dividedBlock.attributeResponse(to: destination)
-        }
+        dividedBlock(waitingFor: destination)?.attributeResponse(to: destination)
         usage.charge(sent: response.payload.count, destination)
         if response.holders == .leader { hasUnconfirmedWrite = true }
-        receive(destination, response)
+        handle(destination, response)
     }
 
     func receive(_ destination: Destination, _ response: OperationResponse) {
         // A scan that failed leaves pages in flight.
-        guard pipeline.isWaiting(for: destination) else { return }
-        if programs.isWaiting(for: destination) { return programs.receive(destination, response) }
-        if evaluator.isWaiting(for: destination) {
-            return evaluator.receive(destination, response, to: self)
-        }
-        if standalone.isWaiting(for: destination) {
-            return standalone.receive(destination, response)
+        if pipeline.isWaiting(for: destination) { handle(destination, response) }
+    }
+
+    private func dividedBlock(waitingFor destination: Destination) -> DividedBlockExecutor? {
+        executors.existing.dividedBlock.flatMap { $0.isWaiting(for: destination) ? $0 : nil }
+    }
+
+    private func handle(_ destination: Destination, _ response: OperationResponse) {
+        if destination.part == ProgramSender.part {
+            let existing = executors.existing
+            if let programs = existing.programs, programs.isWaiting(for: destination) {
+                return programs.receive(destination, response)
+            }
+            if let evaluator = existing.evaluator, evaluator.isWaiting(for: destination) {
+                return evaluator.receive(destination, response, to: self)
+            }
+            if let standalone = existing.standalone, standalone.isWaiting(for: destination) {
+                return standalone.receive(destination, response)
+            }
         }
         if multiKey.isWaiting(for: destination) {
             return multiKey.receive(destination, response, to: self)
@@ -76,7 +73,7 @@ final class ResponseHandler: PipelineDelegate {
         if droppedTables.receiveLookup(destination, response) { return }
         let slot = pipeline.replies[destination.slot]
         let id = CommandID(rawValue: slot.kind)
-        if slot.isKept { return inlineHashes.receive(destination.slot, id, response) }
+        if slot.isKept { return executors.inlineHashes.receive(destination.slot, id, response) }
         if response.error == .isTable, let table = response.claimant,
             replay.hasOvertakenDrop(of: table, destination.slot)
         {
@@ -94,7 +91,8 @@ final class ResponseHandler: PipelineDelegate {
     /// Takes an error of the router itself as the response.
     func receive(_ destination: Destination, _ error: DatabaseError) {
         if error.code == .tableNotFound, pipeline.isWaiting(for: destination),
-            !programs.isWaiting(for: destination), !evaluator.isWaiting(for: destination)
+            executors.existing.programs?.isWaiting(for: destination) != true,
+            executors.existing.evaluator?.isWaiting(for: destination) != true
         {
             return droppedTables.tableWasDropped(destination)
         }
@@ -160,11 +158,13 @@ final class ResponseHandler: PipelineDelegate {
                 transaction.recordWatch(Int(destination.part), response.sequencer)
             }
             collector.receive(destination, id, response)
-        case .scan: scans.receive(destination, response)
-        case .exchange: exchange.receive(destination, response)
-        case .transaction where dividedBlock.isWaiting(for: destination):
-            dividedBlock.receive(destination, response, to: self)
-        case .transaction: transactions.receive(response, to: self)
+        case .scan: executors.scans.receive(destination, response)
+        case .exchange: executors.exchange.receive(destination, response)
+        case .transaction:
+            guard let block = dividedBlock(waitingFor: destination) else {
+                return executors.transactions.receive(response, to: self)
+            }
+            block.receive(destination, response, to: self)
         case .nameLookup: tableWaiter.nameLookupDidEnd(destination.slot, response)
         // The response to a wait that was cancelled.
         case .program: break
@@ -198,9 +198,9 @@ final class ResponseHandler: PipelineDelegate {
         case .written(let sequencer, let hadValue):
             receiveQuorumValue(destination, hadValue ? .found : [], sequencer, [])
         case .listed(let entries, let end):
-            guard let page = scans.walk?.page(of: entries, end: end) else { return }
+            guard let page = executors.scans.walk?.page(of: entries, end: end) else { return }
             usage.charge(sent: page.records.byteCount, destination, isQuorum: true)
-            scans.receive(destination, page)
+            executors.scans.receive(destination, page)
         case .failed(let error): receive(destination, error)
         }
     }
@@ -236,18 +236,15 @@ final class ResponseHandler: PipelineDelegate {
 
     func pipelineWillDropSlots() {
         invariant(
-            !dividedBlock.isWaiting(for: pipeline.destination(pipeline.replies.ring.head, 0)),
+            dividedBlock(waitingFor: pipeline.destination(pipeline.replies.ring.head, 0)) == nil,
             "a part may have been applied")
         collector.reset()
-        exchange.reset()
-        programs.reset()
-        evaluator.reset()
-        standalone.reset()
+        executors.reset()
     }
 
-    func pipelineDidFinishScan() { scans.reset() }
+    func pipelineDidFinishScan() { executors.scans.reset() }
 
-    func pipelineWillClose() { programs.stopBlocking() }
+    func pipelineWillClose() { executors.existing.programs?.stopBlocking() }
 }
 
 extension Router {

@@ -49,7 +49,7 @@ final class ProgramExecutor {
     }
     /// The map's revision when the queue was last empty.
     @exclusivity(unchecked) private var revision = Revision.none
-    @exclusivity(unchecked) private var mayBlock = true
+    @exclusivity(unchecked) private var mayBlock: Bool
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
@@ -60,6 +60,8 @@ final class ProgramExecutor {
         (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
         (self.tableWaiter, self.replay, self.scripts) = (tableWaiter, replay, scripts)
         (self.programSender, self.evaluator) = (programSender, evaluator)
+        // The executor may be created for a buffered command, after the input has ended.
+        mayBlock = !pipeline.hasInputEnded && pipeline.mode != .closing
     }
 
     var isEmpty: Bool { queue.isEmpty }
@@ -86,7 +88,6 @@ final class ProgramExecutor {
     /// For when all slots are dropped.
     func reset() {
         (queue, sentCount, blocked, divided, revision) = ([], nil, nil, nil, .none)
-        programSender.forgetClaim()
     }
 
     // MARK: Choosing commands

@@ -27,7 +27,7 @@ extension CommandTable {
             CommandDefinition(
                 name: "pubsub|numpat", arity: 2, group: .pubsub, access: .nothing, isBarrier: true,
                 summary: "return the number of distinct subscribed patterns"
-            ) { session, _ in session.pubSub.countPatterns() },
+            ) { session, _ in session.executors.pubSub.countPatterns() },
             listChannels("shardchannels", .shardChannel, "shard channels"),
             countSubscribers("shardnumsub", .shardChannel, "shardchannel"),
         ]
@@ -39,7 +39,7 @@ extension CommandTable {
             name: name, arity: 3, group: .pubsub, access: .names(.write), keyPosition: 1,
             syntax: "\(noun) message",
             summary: "send a message to the subscribers at all routers; returns their number"
-        ) { $0.pubSub.publish($1, isSharded: isSharded) }
+        ) { $0.executors.pubSub.publish($1, isSharded: isSharded) }
     }
 
     private static func subscribe(_ name: String, _ kind: SubscriptionKind, _ noun: String)
@@ -51,7 +51,7 @@ extension CommandTable {
             keyPosition: isPattern ? 0 : 1, lastKeyPosition: isPattern ? nil : -1, isBarrier: true,
             syntax: "\(noun) [\(noun) ...]",
             summary: "receive the messages of \(isPattern ? "matching" : "these") channels"
-        ) { $0.pubSub.subscribe($1, kind) }
+        ) { $0.executors.pubSub.subscribe($1, kind) }
     }
 
     private static func unsubscribe(_ name: String, _ kind: SubscriptionKind, _ noun: String)
@@ -61,7 +61,7 @@ extension CommandTable {
             name: name, arity: -1, group: .pubsub, access: .nothing, isBarrier: true,
             syntax: "[\(noun) [\(noun) ...]]",
             summary: "end these subscriptions, or all of this kind"
-        ) { $0.pubSub.unsubscribe($1, kind) }
+        ) { $0.executors.pubSub.unsubscribe($1, kind) }
     }
 
     private static func listChannels(_ name: String, _ kind: SubscriptionKind, _ plural: String)
@@ -70,7 +70,7 @@ extension CommandTable {
         CommandDefinition(
             name: "pubsub|\(name)", arity: -2, group: .pubsub, access: .allNames, isBarrier: true,
             syntax: "[pattern]", summary: "list the \(plural) that have subscribers"
-        ) { $0.pubSub.listChannels($1, kind) }
+        ) { $0.executors.pubSub.listChannels($1, kind) }
     }
 
     /// Its handler checks the permissions, since the list of channels may be empty.
@@ -80,6 +80,6 @@ extension CommandTable {
         CommandDefinition(
             name: "pubsub|\(name)", arity: -2, group: .pubsub, access: .allNames, isBarrier: true,
             syntax: "[\(noun) [\(noun) ...]]", summary: "count the subscribers of each channel"
-        ) { $0.pubSub.countSubscribers($1, kind) }
+        ) { $0.executors.pubSub.countSubscribers($1, kind) }
     }
 }

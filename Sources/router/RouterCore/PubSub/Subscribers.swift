@@ -86,11 +86,12 @@ final class Subscribers {
                     session.pipeline.mode != .closing,
                     session.connection.mayRead(publication.channel)
                 else { continue }
-                guard session.pushes.unreadBytes + push.weight <= Self.unreadBytesMax else {
+                guard session.executors.pushes.unreadBytes + push.weight <= Self.unreadBytesMax
+                else {
                     evict(session)
                     continue
                 }
-                session.pushes.send(push)
+                session.executors.pushes.send(push)
                 router.statistics.deliveredMessages += 1
                 unreadBound += push.weight
                 if unreadBound > Self.totalUnreadBytesMax { enforceTotal() }
@@ -99,7 +100,7 @@ final class Subscribers {
     }
 
     private func enforceTotal() {
-        let backlogs = sessions.map { (session: $0, bytes: $0.pushes.unreadBytes) }
+        let backlogs = sessions.map { (session: $0, bytes: $0.executors.pushes.unreadBytes) }
         unreadBound = backlogs.reduce(0) { $0 + $1.bytes }
         for (session, bytes) in backlogs.sorted(by: { $0.bytes > $1.bytes }) {
             guard unreadBound > Self.totalUnreadBytesMax / 4 * 3 else { return }
@@ -112,7 +113,7 @@ final class Subscribers {
         router.statistics.slowSubscribers += 1
         router.host.log(.outputLimitExceeded(Self.tooSlow, session.connection.address))
         removeAll(of: session.pipeline.client)
-        session.pushes.discard()
+        session.executors.pushes.discard()
         session.pipeline.disconnect()
     }
 

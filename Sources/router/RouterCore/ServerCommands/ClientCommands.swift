@@ -172,7 +172,7 @@ struct ClientCommands {
             filter.includes(
                 id: $0.connection.serial, user: $0.connection.userName,
                 address: $0.connection.address.description,
-                localAddress: $0.localAddress, age: $0.age, isSubscribed: $0.pubSub.isSubscribed)
+                localAddress: $0.localAddress, age: $0.age, isSubscribed: $0.isSubscribed)
         }
     }
 
@@ -265,15 +265,16 @@ extension ClientSession {
     /// The line for CLIENT LIST. Its fields are those of Redis, since libraries fail on unknown or missing ones.
     fileprivate var listEntry: String {
         let unread = connection.transport.pendingWriteBytes
+        let subscriptions = { self.router.subscribers.count(of: self.pipeline.client, $0) }
         let fields: [(String, String)] = [
             ("id", "\(connection.serial)"), ("addr", "\(connection.address)"),
             ("laddr", localAddress), ("fd", "\(connection.transport.descriptor ?? -1)"),
             ("name", String(decoding: connection.profile.name, as: UTF8.self)), ("age", "\(age)"),
             ("idle", "\((router.now - pipeline.deadline.arrivedAt).count / 1_000_000_000)"),
-            ("flags", pubSub.isSubscribed ? "P" : programs.isWaitingForWrite ? "b" : "N"),
+            ("flags", isSubscribed ? "P" : isBlocked ? "b" : "N"),
             ("db", "\(keyspace.database)"),
-            ("sub", "\(pubSub.count(.channel))"), ("psub", "\(pubSub.count(.pattern))"),
-            ("ssub", "\(pubSub.count(.shardChannel))"),
+            ("sub", "\(subscriptions(.channel))"), ("psub", "\(subscriptions(.pattern))"),
+            ("ssub", "\(subscriptions(.shardChannel))"),
             ("multi", "\(transaction.isOpen ? transaction.count : -1)"),
             ("qbuf", "0"), ("qbuf-free", "0"), ("argv-mem", "0"), ("multi-mem", "0"),
             ("obl", "0"), ("oll", "0"), ("omem", "\(unread)"),

@@ -57,7 +57,8 @@ struct ConnectionCommands {
     let transaction: ClientTransaction
     let pipeline: Pipeline
     let usage: UsageRecorder
-    let pubSub: PubSubExecutor
+    /// Nil if the client has never used publish and subscribe.
+    let pubSub: PubSubExecutor?
     let authenticator: Authenticator
 
     /// The newest Redis version that has no form of these commands which is missing here, for clients that
@@ -66,7 +67,7 @@ struct ConnectionCommands {
 
     fileprivate func ping(_ command: ParsedCommand) {
         guard command.count <= 2 else { return pipeline.reply(.wrongArity("ping")) }
-        guard !pubSub.isRestricted else { return pubSub.pong(command) }
+        if let pubSub, pubSub.isRestricted { return pubSub.pong(command) }
         if command.count == 2 {
             pipeline.reply { $0.bulk(command[1]) }
         } else {
@@ -75,7 +76,7 @@ struct ConnectionCommands {
     }
 
     fileprivate func reset() {
-        pubSub.reset()
+        pubSub?.reset()
         pipeline.replies.version = .two
         transaction.reset()
         keyspace.database = .zero
@@ -197,6 +198,7 @@ extension ClientSession {
     fileprivate var connectionCommands: ConnectionCommands {
         ConnectionCommands(
             router: router, connection: connection, keyspace: keyspace, transaction: transaction,
-            pipeline: pipeline, usage: usage, pubSub: pubSub, authenticator: authenticator)
+            pipeline: pipeline, usage: usage, pubSub: executors.existing.pubSub,
+            authenticator: authenticator)
     }
 }

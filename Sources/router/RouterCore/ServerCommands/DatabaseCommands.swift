@@ -10,19 +10,19 @@ final class DatabaseCommands {
         .init(
             name: "select", arity: 2, group: .connection, access: .nothing, syntax: "index",
             summary: "select a database, from 0 to \(DatabaseID.count - 1)"
-        ) { $0.databases.select($1) },
+        ) { $0.executors.databases.select($1) },
         .init(
             name: "flushdb", arity: -1, group: .server, access: .everywhere(.drop), isBarrier: true,
             syntax: "[ASYNC|SYNC]",
             summary: "delete the keys of the selected database, except tables",
             traits: CommandTraits(operationClass: .table)
-        ) { $0.databases.flush([$0.keyspace.database], $1) },
+        ) { $0.executors.databases.flush([$0.keyspace.database], $1) },
         .init(
             name: "flushall", arity: -1, group: .server, access: .everywhere(.drop),
             isBarrier: true,
             syntax: "[ASYNC|SYNC]", summary: "delete the keys of all databases, except tables",
             traits: CommandTraits(operationClass: .table)
-        ) { $0.databases.flush(DatabaseID.all, $1) },
+        ) { $0.executors.databases.flush(DatabaseID.all, $1) },
     ]
 
     static let spansDatabases = DatabaseError(

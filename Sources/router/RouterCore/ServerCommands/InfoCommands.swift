@@ -186,7 +186,7 @@ extension Router {
         [
             ("connected_clients", String(clients.count)),
             ("maxclients", String(settings.clientsMax)),
-            ("blocked_clients", "\(clients.all.count { $0.programs.isWaitingForWrite })"),
+            ("blocked_clients", "\(clients.all.count { $0.isBlocked })"),
             ("tracking_clients", "0"),
         ]
     }

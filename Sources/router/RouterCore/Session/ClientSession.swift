@@ -15,29 +15,21 @@ public final class ClientSession {
     let transaction = ClientTransaction()
     let pipeline: Pipeline
     let usage: UsageRecorder
-    let pushes: PushWriter
-    let pubSub: PubSubExecutor
-    let programs: ProgramExecutor
-    let databases: DatabaseCommands
-    let transactions: TransactionExecutor
+    let executors: LazyExecutors
     let authenticator: Authenticator
     let responses: ResponseHandler
     private let evaluation: EvaluationPolicy
     private let controllerRequests: ControllerRequests
     private let tableWaiter: TableWaiter
     private let replay: CommandReplay
-    private let scans: ScanExecutor
     private let multiKey: MultiKeyExecutor
-    private let scripts: ScriptResolver
-    private let standalone: StandaloneProgram
-    private let evaluator: TransactionEvaluator
     private let dispatcher: CommandDispatcher
     private(set) lazy var infoCommands = InfoCommands(connection, transaction, pipeline)
     private(set) lazy var memoryCommands = MemoryCommands(
-        keyspace, pipeline, scans, standalone, dispatcher)
+        keyspace, pipeline, executors.scans, executors.standalone, dispatcher)
     private(set) lazy var tableCommands = TableCommands(
         connection, keyspace, pipeline, controllerRequests, tableWaiter,
-        PagedHashTables(connection, keyspace, evaluation, standalone))
+        PagedHashTables(connection, keyspace, evaluation, executors.standalone))
 
     private var reader = CommandReader()
     // These never call back into the session, so accesses cannot overlap.
@@ -57,51 +49,34 @@ public final class ClientSession {
             connection, keyspace, transaction, pipeline, evaluation, controllerRequests)
         let quorum = QuorumSender(pipeline, usage)
         let sender = OperationSender(keyspace, transaction, pipeline, usage, quorum)
-        let plans = PlanSender(connection, transaction, pipeline, usage, sender)
         let droppedTables = DroppedTables(keyspace, pipeline, sender)
         let collector = ReplyCollector(transaction, pipeline, droppedTables)
         replay = CommandReplay(keyspace, pipeline)
-        scans = ScanExecutor(connection, keyspace, pipeline, usage, droppedTables, replay)
+        executors = LazyExecutors(
+            keyspace, transaction, pipeline, usage, evaluation, controllerRequests, tableWaiter,
+            sender, droppedTables, collector, replay)
         multiKey = MultiKeyExecutor(
             connection, keyspace, transaction, pipeline, usage, sender, collector)
         let keys = KeyExecutor(
             connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter, sender,
-            collector, replay, scans, multiKey)
-        let inlineHashes = InlineHashExecutor(
-            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, replay)
-        pushes = PushWriter(connection, pipeline)
-        pubSub = PubSubExecutor(connection, transaction, pipeline, pushes)
-        scripts = ScriptResolver(connection, keyspace, transaction, pipeline)
-        let programSender = ProgramSender(
-            connection, keyspace, pipeline, usage, evaluation, sender, scripts)
-        standalone = StandaloneProgram(pipeline, programSender)
-        evaluator = TransactionEvaluator(
-            connection, transaction, pipeline, usage, tableWaiter, plans, pubSub, programSender)
-        programs = ProgramExecutor(
-            connection, keyspace, pipeline, tableWaiter, replay, scripts, programSender, evaluator)
+            collector, replay, multiKey, executors)
         let hashes = HashExecutor(
-            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, scans,
-            inlineHashes, programs)
+            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, executors)
         let records = RecordExecutor(
-            keyspace, transaction, pipeline, tableWaiter, quorum, sender, collector, inlineHashes,
-            hashes)
-        databases = DatabaseCommands(
-            connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter)
-        let exchange = ExchangeExecutor(
-            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases)
-        let dividedBlock = DividedBlockExecutor(connection, transaction, pipeline, sender, plans)
-        transactions = TransactionExecutor(
-            keyspace, transaction, pipeline, usage, evaluation, tableWaiter, sender, plans,
-            evaluator, databases, dividedBlock)
-        authenticator = Authenticator(connection, pipeline, usage, programs)
+            keyspace, transaction, pipeline, tableWaiter, quorum, sender, collector, hashes,
+            executors)
+        authenticator = Authenticator(connection, pipeline, usage, executors)
         dispatcher = CommandDispatcher(
             connection, keyspace, transaction, pipeline, evaluation, tableWaiter, replay, multiKey,
-            keys, pubSub, evaluator, programs, hashes, records, databases, exchange)
+            keys, hashes, records, executors)
         responses = ResponseHandler(
-            transaction, pipeline, usage, tableWaiter, droppedTables, collector, replay, scans,
-            multiKey, inlineHashes, standalone, evaluator, programs, exchange, dividedBlock,
-            transactions)
+            transaction, pipeline, usage, tableWaiter, droppedTables, collector, replay, multiKey,
+            executors)
     }
+
+    /// Whether a blocking command waits for a write to one of its keys.
+    var isBlocked: Bool { executors.existing.programs?.isWaitingForWrite ?? false }
+    var isSubscribed: Bool { executors.existing.pubSub?.isSubscribed ?? false }
 
     /// What must hold at the end of every turn.
     var violatedInvariant: String? {
@@ -112,7 +87,7 @@ public final class ClientSession {
     }
 
     func requestsWaiting(over time: Nanoseconds) -> UInt64 {
-        pipeline.requestsWaiting(over: time, except: programs.isBlocked)
+        pipeline.requestsWaiting(over: time) { executors.existing.programs?.isBlocked($0) ?? false }
     }
 
     // MARK: Transport events
@@ -229,7 +204,7 @@ public final class ClientSession {
             if isQueueing { transaction.refuse() }
             return
         }
-        if isQueueing, transactions.queue(command, id) { return }
+        if isQueueing, executors.transactions.queue(command, id) { return }
         dispatch(command, id)
     }
 
@@ -243,13 +218,13 @@ public final class ClientSession {
     func resume() {
         guard pipeline.beginResume() else { return }
         if replay.isPending { replay.runPending { dispatch($0, $1) } }
-        programs.send { dispatch($0, $1) }
-        evaluator.send()
+        executors.existing.programs?.send { dispatch($0, $1) }
+        executors.existing.evaluator?.send()
         if pipeline.mode != .open { updateReading() }
         // Scans can follow each other without a flush that finds the session open.
         if pipeline.pauseForReader() { return updateReading() }
         guard pipeline.endWait() else { return }
-        pushes.resume()
+        executors.existing.pushes?.resume()
         if pipeline.replies.delivery == .skipping, pipeline.deferred.isEmpty { pipeline.endSkip() }
         do throws(DatabaseError) {
             try runDeferred()
@@ -278,7 +253,9 @@ public final class ClientSession {
             try single.receive(bytes) { admit($0, isAdmitted: isAdmitted) }
         }
         pipeline.deferred.endRun()
-        if pipeline.deferred.isEmpty || pipeline.mode == .working { scripts.forgetLookups() }
+        if pipeline.deferred.isEmpty || pipeline.mode == .working {
+            executors.existing.scripts?.forgetLookups()
+        }
     }
 
     /// Sends the turn's replies.
@@ -295,7 +272,7 @@ public final class ClientSession {
             && reader.bufferedBytes == 0
         if pipeline.hasInputEnded || isParting, pipeline.isAnswered { pipeline.closeAfterReplies() }
         guard pipeline.flush() else { return }
-        if isPartial { scans.scheduleNextPart() }
+        if isPartial { executors.scans.scheduleNextPart() }
         if pipeline.mayPause, pipeline.pauseForReader() { updateReading() }
     }
 
@@ -305,7 +282,7 @@ public final class ClientSession {
         guard !pipeline.isClosed else { return }
         heldInput.isCollecting =
             pipeline.mode != .open && pipeline.mode != .closing && !pipeline.hasInputEnded
-            && (programs.hasBlocked || controllerRequests.isWaiting)
+            && (executors.existing.programs?.hasBlocked == true || controllerRequests.isWaiting)
         if pipeline.wantsInput || heldInput.wantsInput {
             connection.transport.resumeReading()
         } else {
@@ -347,7 +324,9 @@ public final class ClientSession {
         reader.discard()
         _ = heldInput.take()
         setInputShare(InputBudget.Share())
-        guard pipeline.mode == .open, replay.isEmpty, multiKey.isEmpty, programs.isEmpty else {
+        guard pipeline.mode == .open, replay.isEmpty, multiKey.isEmpty,
+            executors.existing.programs?.isEmpty ?? true
+        else {
             return pipeline.disconnect()
         }
         transaction.reset()

@@ -25,8 +25,8 @@ final class ReplyQueue {
         }
     }
     /// Replies in order, to be sent at the end of the turn.
-    private var output = RESPWriter()
-    private var stash = RESPWriter()
+    @exclusivity(unchecked) private var output = RESPWriter()
+    @exclusivity(unchecked) private var stash = RESPWriter()
 
     var readyBytes: Int { output.count }
     var stashedBytes: Int { ring.stashedCount == 0 ? 0 : stash.count }

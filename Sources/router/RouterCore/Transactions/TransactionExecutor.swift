@@ -21,7 +21,7 @@ extension CommandTable {
             summary: "run the queued commands atomically", afterMulti: .run,
             traits: CommandTraits(handler: .transaction)
         ) { session, command in
-            session.transactions.execute(command) { session.execute($0) }
+            session.executors.transactions.execute(command) { session.execute($0) }
         },
         .init(
             name: "discard", arity: 1, group: .transactions, access: .nothing,
@@ -41,7 +41,7 @@ extension CommandTable {
             summary: "abort the next EXEC if one of the keys changes",
             afterMulti: .reject("WATCH inside MULTI is not allowed"),
             traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
-        ) { $0.transactions.watch($1) },
+        ) { $0.executors.transactions.watch($1) },
         .init(
             name: "unwatch", arity: 1, group: .transactions, access: .nothing,
             summary: "stop watching all keys"

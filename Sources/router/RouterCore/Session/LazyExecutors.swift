@@ -1,0 +1,140 @@
+/// Creates each executor that most connections never need when a command first uses it.
+///
+/// Together they take about 3 KiB, which would nearly double the memory of an idle connection. They depend only on each
+/// other and on the parts that `init` receives, so none of them can call the code that calls it.
+final class LazyExecutors {
+    /// The executors that have been created. One that is nil has no work in flight.
+    struct Existing {
+        var pushes: PushWriter?
+        var pubSub: PubSubExecutor?
+        var scripts: ScriptResolver?
+        var programSender: ProgramSender?
+        var programs: ProgramExecutor?
+        var standalone: StandaloneProgram?
+        var evaluator: TransactionEvaluator?
+        var databases: DatabaseCommands?
+        var exchange: ExchangeExecutor?
+        var dividedBlock: DividedBlockExecutor?
+        var inlineHashes: InlineHashExecutor?
+    }
+
+    private let connection: Connection
+    private let keyspace: Keyspace
+    private let transaction: ClientTransaction
+    private let pipeline: Pipeline
+    private let usage: UsageRecorder
+    private let evaluation: EvaluationPolicy
+    private let controllerRequests: ControllerRequests
+    private let tableWaiter: TableWaiter
+    private let sender: OperationSender
+    private let droppedTables: DroppedTables
+    private let collector: ReplyCollector
+    private let replay: CommandReplay
+
+    @exclusivity(unchecked) private(set) var existing = Existing()
+
+    init(
+        _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ evaluation: EvaluationPolicy,
+        _ controllerRequests: ControllerRequests, _ tableWaiter: TableWaiter,
+        _ sender: OperationSender, _ droppedTables: DroppedTables, _ collector: ReplyCollector,
+        _ replay: CommandReplay
+    ) {
+        (connection, self.keyspace, self.transaction) = (pipeline.connection, keyspace, transaction)
+        (self.pipeline, self.usage, self.evaluation) = (pipeline, usage, evaluation)
+        (self.controllerRequests, self.tableWaiter) = (controllerRequests, tableWaiter)
+        (self.sender, self.droppedTables) = (sender, droppedTables)
+        (self.collector, self.replay) = (collector, replay)
+    }
+
+    /// Makes the executors forget the slots of a barrier that is abandoned.
+    func reset() {
+        existing.exchange?.reset()
+        existing.programs?.reset()
+        existing.programSender?.forgetClaim()
+        existing.evaluator?.reset()
+        existing.standalone?.reset()
+    }
+
+    private(set) lazy var scans = ScanExecutor(
+        connection, keyspace, pipeline, usage, droppedTables, replay)
+    private(set) lazy var transactions = TransactionExecutor(
+        keyspace, transaction, pipeline, usage, evaluation, tableWaiter, sender, plans, evaluator,
+        databases, dividedBlock)
+    private lazy var plans = PlanSender(connection, transaction, pipeline, usage, sender)
+
+    var pushes: PushWriter {
+        existing.pushes ?? store(PushWriter(connection, pipeline), in: &existing.pushes)
+    }
+
+    var pubSub: PubSubExecutor {
+        existing.pubSub
+            ?? store(
+                PubSubExecutor(connection, transaction, pipeline, pushes), in: &existing.pubSub)
+    }
+
+    var programs: ProgramExecutor {
+        if let programs = existing.programs { return programs }
+        let programs = ProgramExecutor(
+            connection, keyspace, pipeline, tableWaiter, replay, scripts, programSender,
+            evaluator)
+        return store(programs, in: &existing.programs)
+    }
+
+    var standalone: StandaloneProgram {
+        existing.standalone
+            ?? store(StandaloneProgram(pipeline, programSender), in: &existing.standalone)
+    }
+
+    var databases: DatabaseCommands {
+        if let databases = existing.databases { return databases }
+        let databases = DatabaseCommands(
+            connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter)
+        return store(databases, in: &existing.databases)
+    }
+
+    var exchange: ExchangeExecutor {
+        if let exchange = existing.exchange { return exchange }
+        let exchange = ExchangeExecutor(
+            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases)
+        return store(exchange, in: &existing.exchange)
+    }
+
+    var inlineHashes: InlineHashExecutor {
+        if let inlineHashes = existing.inlineHashes { return inlineHashes }
+        let inlineHashes = InlineHashExecutor(
+            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, replay)
+        return store(inlineHashes, in: &existing.inlineHashes)
+    }
+
+    private var scripts: ScriptResolver {
+        existing.scripts
+            ?? store(
+                ScriptResolver(connection, keyspace, transaction, pipeline), in: &existing.scripts)
+    }
+
+    private var programSender: ProgramSender {
+        if let programSender = existing.programSender { return programSender }
+        let programSender = ProgramSender(
+            connection, keyspace, pipeline, usage, evaluation, sender, scripts)
+        return store(programSender, in: &existing.programSender)
+    }
+
+    private var evaluator: TransactionEvaluator {
+        if let evaluator = existing.evaluator { return evaluator }
+        let evaluator = TransactionEvaluator(
+            connection, transaction, pipeline, usage, tableWaiter, plans, pubSub, programSender)
+        return store(evaluator, in: &existing.evaluator)
+    }
+
+    private var dividedBlock: DividedBlockExecutor {
+        if let dividedBlock = existing.dividedBlock { return dividedBlock }
+        let dividedBlock = DividedBlockExecutor(connection, transaction, pipeline, sender, plans)
+        return store(dividedBlock, in: &existing.dividedBlock)
+    }
+
+    private func store<Executor>(_ executor: Executor, in storage: inout Executor?) -> Executor {
+        storage = executor
+        return executor
+    }
+}
