@@ -113,19 +113,12 @@ final class RouterSession {
 
     /// Queues `writes` in a transaction and discards it, because routers check permissions when they queue a
     /// command. Returns the replies to the writes, or none if the router has no transactions, and so no users.
-    /// Unless `retriesWrites` is set, a transient error of a write is returned as its reply.
-    func queueAndDiscard(_ writes: [[Bytes]], retriesWrites: Bool) throws(Failure) -> [RESPReply] {
-        try call { (router) throws(ClientError) -> [RESPReply] in
-            // Outside a transaction the writes would take effect, so they are not pipelined with MULTI.
-            if case .error = try sequence([redis("MULTI")], router)[0] { return [] }
-            let results = try exchange(writes + [redis("DISCARD")], router).dropLast()
-            return try results.map { (result) throws(ClientError) in
-                if !retriesWrites, case .failure(let error) = result {
-                    return .error(error.message)
-                }
-                return try result.get()
-            }
-        }
+    func queueAndDiscard(
+        _ writes: [[Bytes]], _ router: RouterConnection
+    ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
+        // Outside a transaction the writes would take effect, so they are not pipelined with MULTI.
+        if case .error = try sequence([redis("MULTI")], router)[0] { return [] }
+        return try exchange(writes + [redis("DISCARD")], router).dropLast()
     }
 
     private func waitForQuota(_ refusal: ClientError) throws(Failure) {

@@ -108,8 +108,10 @@ final class KeyspaceConnection: KeyServer {
 
     /// Throws if the user may not write one of `keys`.
     func checkWritePermission(on keys: [Bytes]) throws(Failure) {
-        let replies = try session.queueAndDiscard(
-            keys.map { redis("SET") + [$0, []] }, retriesWrites: true)
+        let replies = try session.call { (router) throws(ClientError) in
+            try session.queueAndDiscard(keys.map { redis("SET") + [$0, []] }, router)
+                .map { (result) throws(ClientError) in try result.get() }
+        }
         for case (let key, .error(let message)) in zip(keys, replies) {
             throw Failure(key: key, message)
         }

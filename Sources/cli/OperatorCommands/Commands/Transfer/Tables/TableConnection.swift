@@ -42,10 +42,11 @@ final class TableConnection {
 
     /// Throws if the user may not write to the table.
     func checkWritePermission() throws(Failure) {
-        // At format version 1 a queued write is always `UNAVAILABLE`.
-        let replies = try session.queueAndDiscard(
-            [redis("KV.PUT") + [table, [], []]], retriesWrites: false)
-        for case .error(let message) in replies
+        let results = try call { (router) throws(ClientError) in
+            try session.queueAndDiscard([redis("KV.PUT") + [table, [], []]], router)
+        }
+        // Transient errors are not retried, since at format version 1 a queued write is always `UNAVAILABLE`.
+        for case .success(.error(let message)) in results
         where message.prefix(while: { $0 != " " }) == "NOPERM" {
             throw Failure(.refused, message)
         }
