@@ -44,6 +44,8 @@ public final class Evaluation {
     public var wait: Wait?
     /// A hash command has outgrown the inline form.
     public internal(set) var hasGrownHash = false
+    /// Set by a command that leaves an inline hash large.
+    var largeHash: ProgramResult.LargeHash?
 
     public init(
         store: any RecordStore, version: RESPVersion, largeHashes: LargeHashes = .paged,

@@ -42,6 +42,9 @@ struct HashWriter {
         }
         let outcome = try attempt.get()
         try store.apply(outcome.effect, to: key)
+        if outcome.response.isLarge {
+            evaluation.largeHash = .init(key: key, isNew: !outcome.response.existed)
+        }
         return outcome.response.isMet ? outcome.fields : nil
     }
 

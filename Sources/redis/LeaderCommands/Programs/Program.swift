@@ -35,6 +35,9 @@ public struct Program: Sendable {
     public var largeHashes = LargeHashes.paged
     /// The transaction fails without effect unless a hash has pages or outgrows its record. Otherwise the router plans it.
     public var requiresPagedHash = false
+    /// The router converts large inline hashes to tables, so the result lists them. A command that exceeds a size limit
+    /// ends the program, and fails a whole transaction. Needs `FormatVersion.conversionRequests`.
+    public var convertsHashes = false
     /// A table whose claim on a key is to be ignored.
     public var droppedTable = TableID.none
     /// The keys that the router knows as tables. A claim on any other key ends the program, so the router can look it up.
@@ -73,6 +76,8 @@ public struct Program: Sendable {
             writer.write(blocking.duration.count)
         }
         writer.write(commands)
+        // Nodes of format version 6 accept no further bytes.
+        if convertsHashes { writer.write(true) }
         return writer.take()
     }
 
@@ -102,6 +107,7 @@ public struct Program: Sendable {
                 since: try reader.readUInt64(), duration: Nanoseconds(try reader.readUInt64()))
         }
         commands = try reader.readBytes()
+        if !reader.isAtEnd { convertsHashes = try reader.readBool() }
         try reader.expectEnd()
     }
 }

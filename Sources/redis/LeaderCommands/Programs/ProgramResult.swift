@@ -24,10 +24,19 @@ public struct ProgramResult: Sendable {
         public var isSharded: Bool
     }
 
+    /// An inline hash that a command has left large enough to become a table.
+    public struct LargeHash: Equatable, Sendable {
+        public var key: Bytes
+        /// The command created the hash.
+        public var isNew: Bool
+    }
+
     public var ending = Ending.finished
     /// In RESP, one for each command that was run.
     public var replies: [Bytes] = []
     public var messages: [Message] = []
+    /// Empty unless `Program.convertsHashes` is set.
+    public var largeHashes: [LargeHash] = []
 
     public init() {}
 
@@ -51,6 +60,13 @@ public struct ProgramResult: Sendable {
             writer.write(message.channel)
             writer.write(message.payload)
             writer.write(message.isSharded)
+        }
+        // Routers of format version 6 accept no further bytes.
+        if !largeHashes.isEmpty {
+            writer.write(list: largeHashes) { writer, hash in
+                writer.write(hash.key)
+                writer.write(hash.isNew)
+            }
         }
         return writer.take()
     }
@@ -76,6 +92,12 @@ public struct ProgramResult: Sendable {
             Message(
                 channel: try reader.readBytes(), payload: try reader.readBytes(),
                 isSharded: try reader.readBool())
+        }
+        if !reader.isAtEnd {
+            largeHashes = try reader.readList(elementBytesMin: 5) {
+                (reader) throws(DatabaseError) in
+                LargeHash(key: try reader.readBytes(), isNew: try reader.readBool())
+            }
         }
         try reader.expectEnd()
     }

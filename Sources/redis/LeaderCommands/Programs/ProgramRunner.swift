@@ -87,7 +87,9 @@ public struct ProgramRunner {
                 output.wait = wait
             }
             // The router may send the command again in parts, which later commands must not overtake.
-            if let error, error.code == .tooLarge, program.largeHashes == .versioned {
+            if let error, error.code == .tooLarge,
+                program.largeHashes == .versioned || program.convertsHashes
+            {
                 output.result.ending = .failed(error)
                 return false
             }
@@ -119,7 +121,12 @@ public struct ProgramRunner {
                 return
             }
             try CommandReader.forEach(in: program.commands) { command in
-                append(evaluate(command).reply, to: command)
+                let (reply, error) = evaluate(command)
+                // The router then converts the hash, or plans the transaction.
+                if let error, error.code == .tooLarge, program.convertsHashes {
+                    workspace.fail(error)
+                }
+                append(reply, to: command)
                 if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
                 return workspace.failure == nil
             }
@@ -161,6 +168,9 @@ public struct ProgramRunner {
     private mutating func append(_ reply: Bytes, to command: ParsedCommand) {
         replyBytes += reply.count + 4
         output.result.replies.append(reply)
+        if program.convertsHashes, let hash = evaluation.largeHash {
+            output.result.largeHashes.append(hash)
+        }
         output.keys.append(Self.firstKey(of: command) ?? ReservedKey.script([]))
     }
 
@@ -175,7 +185,7 @@ public struct ProgramRunner {
     private mutating func evaluate(_ command: ParsedCommand) -> (
         reply: Bytes, error: DatabaseError?
     ) {
-        evaluation.wait = nil
+        (evaluation.wait, evaluation.largeHash) = (nil, nil)
         let (began, definition) = (host.elapsed, LeaderCommands.findIncludingRecords(command))
         let result =
             definition.map { evaluation.run($0, command, in: workspace) }

@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 /// Executes operations on the fields of a hash. On a table each field is an operation; any other name goes to
-/// `ProgramExecutor` or, where hashes cannot have pages, to `InlineHashExecutor`.
+/// `ProgramExecutor` or, where `EvaluationPolicy` rules that out, to `InlineHashExecutor`.
 final class HashExecutor {
     private let router: Router
     private let keyspace: Keyspace
@@ -28,11 +28,14 @@ final class HashExecutor {
         (self.collector, self.executors) = (collector, executors)
     }
 
+    /// In an evaluated transaction, `CommandDispatcher` has already taken the commands of the program.
+    private var runsAsProgram: Bool { !transaction.isPlanning && evaluation.evaluatesHashes }
+
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            if evaluation.takesHashes { return try executors.programs.execute(command, id) }
+            if runsAsProgram { return try executors.programs.execute(command, id) }
             return try executors.inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
@@ -48,7 +51,7 @@ final class HashExecutor {
         throws(DatabaseError)
     {
         guard keyspace.isTable(command[1]) else {
-            if id.traits.target == .fields, evaluation.takesHashes {
+            if id.traits.target == .fields, runsAsProgram {
                 return try executors.programs.execute(command, id)
             }
             return try executors.inlineHashes.scan(request, command, id)
@@ -140,7 +143,7 @@ final class HashExecutor {
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try createTable(for: command)
         }
-        if evaluation.takesHashes { return try executors.programs.execute(command, id) }
+        if runsAsProgram { return try executors.programs.execute(command, id) }
         try executors.inlineHashes.update(fields(), if: condition, command, id)
     }
 

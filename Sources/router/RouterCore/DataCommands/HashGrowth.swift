@@ -1,8 +1,7 @@
-// Converts large inline hashes to tables where they cannot have pages: below format version 6, with
-// `hashes.convert`, or while `_keys` is split.
-
 import KVBase
 
+/// Decides when a large inline hash becomes a table. That applies where hashes cannot have pages: with `hashes.convert`,
+/// while `_keys` is split, and below format version 6.
 struct HashGrowth {
     private enum Stage: Equatable {
         /// It may yet get a TTL, as cached objects do, and is not converted then.
@@ -19,6 +18,9 @@ struct HashGrowth {
         var byteCount = 0
     }
 
+    /// The bytes of writes that one client may have in flight. Those of several clients, plus what `admits` allows, must fit
+    /// into a record.
+    static let burstBytesMax = 128 << 10
     /// A large hash is converted after this time, or after `patientBytes` more have been written to it.
     private static let patience = Nanoseconds.seconds(1)
     private static let patientBytes = 64 << 10

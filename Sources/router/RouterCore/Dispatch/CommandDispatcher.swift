@@ -120,7 +120,7 @@ final class CommandDispatcher {
         else { return false }
         if pipeline.deferred.needsEvaluation { return true }
         if id.traits.target == .fields {
-            return evaluation.hasPages && !evaluation.createsTable(command, id)
+            return evaluation.evaluatesHashes && !evaluation.createsTable(command, id)
         }
         if id.traits.target == .records {
             return keyspace.database.hasTables && executors.programs.endsWithRecords(of: command[1])

@@ -8,14 +8,13 @@ import WireProtocol
 /// Executes commands on a hash that is packed into the record of its key, as one operation that each replica evaluates.
 /// If the hash has become a table, `CommandReplay` runs the command again.
 ///
-/// Below format version 6 this is the only path for hashes that are not tables. Later it still serves database 0 under
-/// `hashes.convert` or with a split `_keys`, transactions that are planned instead of evaluated, and the first read of
-/// a `KV.` command. It also writes the reply to a DEL of one key. `EvaluationPolicy` decides.
+/// Below format version 6 this is the only path for hashes that are not tables. At version 6 it also serves routers with
+/// `hashes.convert`. At every version it serves what a program cannot:
+///
+/// - A split `_keys`, since a program covers one shard.
+/// - Transactions that are planned, because they create tables or exceed the limits of a program.
+/// - `KV.` reads. They return the sequencer of the hash, which a logged program does not know while a write is unapplied.
 final class InlineHashExecutor {
-    /// The bytes of commands that one client may have in flight. Those of several clients, plus what `HashGrowth` admits,
-    /// must fit into a record.
-    private static let burstBytesMax = 128 << 10
-
     private static let commandTooLong = DatabaseError(
         .tooLarge,
         "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
@@ -70,7 +69,7 @@ final class InlineHashExecutor {
         }
         if id.traits.target != .records { try checkLength(command) }
         // It starts over if the hash has pages, so it runs alone.
-        let runsAlone = id.traits.target == .records && evaluation.takesHashes
+        let runsAlone = id.traits.target == .records && evaluation.canReadPages
         if runsAlone {
             guard pipeline.replies.ring.isEmpty else {
                 return pipeline.postpone(command, .waitingForEarlier)
@@ -115,14 +114,10 @@ final class InlineHashExecutor {
             return pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
         }
         if createsHash {
-            if !transaction.isPlanning, replay.retainsMore(than: Self.burstBytesMax) {
+            if !transaction.isPlanning, replay.retainsMore(than: HashGrowth.burstBytesMax) {
                 return pipeline.postpone(command, .waitingForEarlier)
             }
-            if evaluation.convertsByGrowth, !pipeline.isHashFound,
-                !router.growth.admits(command.byteCount, to: name, now: router.now)
-            {
-                return tableWaiter.awaitGrowth(command)
-            }
+            guard tableWaiter.admitsGrowth(by: command) else { return }
         }
         sender.submit(
             RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
@@ -150,7 +145,7 @@ final class InlineHashExecutor {
 
     // MARK: Responses
 
-    /// For every slot that `CommandReplay.open` has opened.
+    /// Handles the response to a hash command whose slot `CommandReplay.open` has opened.
     func receive(_ slot: UInt32, _ id: CommandID, _ response: OperationResponse) {
         let isRead = id.traits.scansHash || id.traits.operationClass == .get
         let error = response.databaseError
@@ -206,8 +201,7 @@ final class InlineHashExecutor {
         let reportsLevel =
             target == .records && pipeline.replies[slot].tally == RecordDetail.level.rawValue
         end(slot, id) { writer in
-            format.write(count: target == .keys ? 1 : fields.count, into: &writer) { index in
-                guard target != .keys else { return StoreResult(hash, value: nil) }
+            format.write(count: fields.count, into: &writer) { index in
                 var result = StoreResult(fields[index].answer, value: fields[index].value)
                 result.isApplied = result.isApplied && hash.isMet
                 result.sequencer = response.sequencer
@@ -285,8 +279,6 @@ final class InlineHashExecutor {
     ) {
         pipeline.count(id.traits.operationClass, error?.code, slot: slot)
         pipeline.finish(slot, body)
-        // The replay of a later command may have waited for this one.
-        if replay.isPending { pipeline.markResumable() }
     }
 }
 

@@ -73,7 +73,7 @@ final class ResponseHandler: PipelineDelegate {
         if droppedTables.receiveLookup(destination, response) { return }
         let slot = pipeline.replies[destination.slot]
         let id = CommandID(rawValue: slot.kind)
-        if slot.isKept { return executors.inlineHashes.receive(destination.slot, id, response) }
+        if slot.isKept { return receiveReplayable(destination, id, response) }
         if response.error == .isTable, let table = response.claimant,
             replay.hasOvertakenDrop(of: table, destination.slot)
         {
@@ -86,6 +86,21 @@ final class ResponseHandler: PipelineDelegate {
             return apply(rules.inlineHash, destination, id, response)
         }
         receiveClaim(of: table, rules.table, destination, id, response)
+    }
+
+    /// Handles the response to a command that `CommandReplay` runs again if its key has become a table.
+    private func receiveReplayable(
+        _ destination: Destination, _ id: CommandID, _ response: OperationResponse
+    ) {
+        if !id.traits.deletesKeys {
+            executors.inlineHashes.receive(destination.slot, id, response)
+        } else if let table = response.databaseError?.table {
+            replay.schedule(destination.slot, on: table)
+        } else {
+            collector.receive(destination, id, response)
+        }
+        // The replay of a later command may have waited for this one.
+        if replay.isPending { pipeline.markResumable() }
     }
 
     /// Takes an error of the router itself as the response.

@@ -83,14 +83,14 @@ final class TableWaiter {
             guard let self, pipeline.mode == .waitingForTable else { return }
             guard let error else { return pipeline.proceed() }
             if error.code == .tableExists {
-                if isHash, transaction.isOpen, evaluation.takesHashes,
+                if isHash, transaction.isOpen, evaluation.hasPages,
                     let refusal = evaluation.planDidMeetPagedHash()
                 {
                     return pipeline.giveUp(refusal)
                 }
                 // The name was not looked up because the command is part of EXEC, or another client changed it first, or
                 // the hash has pages by now, which a lookup will show.
-                pipeline.deferred.learn(isHash: !isHash || !evaluation.takesHashes)
+                pipeline.deferred.learn(isHash: !isHash || !evaluation.hasPages)
                 return pipeline.proceed()
             }
             if error.code == .tableNotFound {
@@ -113,6 +113,15 @@ final class TableWaiter {
                         .unavailable, "cannot create the table for this write: \(error.message)")
                     : reported)
         }
+    }
+
+    /// Returns false, and defers the write, if its hash has grown so far that it must become a table first.
+    func admitsGrowth(by command: ParsedCommand) -> Bool {
+        guard evaluation.convertsByGrowth, !pipeline.isHashFound,
+            !router.growth.admits(command.byteCount, to: command[1], now: router.now)
+        else { return true }
+        awaitGrowth(command)
+        return false
     }
 
     /// Executes the command again when its hash has become a table, or is known to stay as it is.

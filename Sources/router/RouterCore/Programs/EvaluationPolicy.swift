@@ -53,8 +53,20 @@ final class EvaluationPolicy {
             && Limits.isValidTableName(command[1])
     }
 
-    /// Whether hashes that are not tables may have pages, outside a transaction that is planned.
-    var takesHashes: Bool { !transaction.isPlanning && hasPages }
+    /// Whether commands on the fields of a hash that is not a table run as programs. Otherwise `InlineHashExecutor` runs
+    /// them. A split `_keys` is excluded because a program covers one shard, so a pipeline would visit its shards in turn.
+    var evaluatesHashes: Bool { hasPages || convertsInPrograms }
+
+    /// Whether programs keep hashes inline and report the large ones, which the router converts to tables.
+    var convertsInPrograms: Bool {
+        convertsHashes && router.formatVersion >= .conversionRequests
+            && router.core.map.table(of: .zero) != nil && router.core.map.isUndivided(.zero)
+    }
+
+    /// Whether the running command can have the leader evaluate a paged hash, which no command in a plan can.
+    var canReadPages: Bool { !transaction.isPlanning && hasPages }
+
+    /// Whether large hashes of the selected database get pages.
 
     var hasPages: Bool {
         router.formatVersion >= .programs && router.core.map.table(of: keyspace.database) != nil
@@ -98,7 +110,7 @@ final class EvaluationPolicy {
     /// Nil if the transaction is to be planned.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        let allowsHashes = hasPages && transaction.evaluationFailure == nil
+        let allowsHashes = evaluatesHashes && transaction.evaluationFailure == nil
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
@@ -108,7 +120,7 @@ final class EvaluationPolicy {
                 if id.traits.target == .fields { need = need ?? .hashes }
             }
         }
-        return need
+        return need == .records && !hasPages ? nil : need
     }
 
     /// Nil if EXEC can be evaluated when it runs again.
@@ -128,3 +140,5 @@ final class EvaluationPolicy {
     }
 
 }
+
+extension FormatVersion { static var conversionRequests: Self { .seventh } }

@@ -49,6 +49,8 @@ final class ProgramExecutor {
     }
     /// The map's revision when the queue was last empty.
     @exclusivity(unchecked) private var revision = Revision.none
+    /// The size of the commands that were queued since the queue was last empty.
+    @exclusivity(unchecked) private var queuedBytes = 0
     @exclusivity(unchecked) private var mayBlock: Bool
 
     init(
@@ -123,6 +125,7 @@ final class ProgramExecutor {
             }
             return try respondWithoutDatabase(command, id)
         }
+        if id.traits.createsHash, !admitsHashWrite(command) { return }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
         var queued = QueuedCommand(command, id)
@@ -140,6 +143,21 @@ final class ProgramExecutor {
                 wallClock: router.host.wallClock)
         }
         append(queued)
+    }
+
+    /// Returns false, and defers the command, if it could overflow the record of a hash that is to become a table.
+    private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
+        guard programSender.convertsHashes, evaluator.need != .required else { return true }
+        // In the record, a field and its value take about 8 bytes more than their content.
+        let byteCount = command.byteCount - command[1].count + 4 * (command.count - 2)
+        if byteCount > Limits.valueBytesMax, Limits.isValidTableName(command[1]) {
+            tableWaiter.awaitOwnTable(command)
+        } else if !isEmpty, queuedBytes > HashGrowth.burstBytesMax {
+            pipeline.postpone(command, .waitingForEarlier)
+        } else {
+            return tableWaiter.admitsGrowth(by: command)
+        }
+        return false
     }
 
     /// A read must not create the database, since that would keep an operator from declaring it sharded.
@@ -165,7 +183,8 @@ final class ProgramExecutor {
     }
 
     private func append(_ queued: QueuedCommand) {
-        if isEmpty { revision = router.core.map.revision }
+        if isEmpty { (revision, queuedBytes) = (router.core.map.revision, 0) }
+        queuedBytes += queued.byteCount
         queue.append(queued)
         pipeline.markResumable()
     }
@@ -257,8 +276,10 @@ final class ProgramExecutor {
 
     // MARK: Commands in parts
 
+    /// A write that is too large for an inline hash fails as a whole, since its later parts would not fit either.
     private func mayDivide(_ id: CommandID) -> Bool {
         id.traits.target == .fields && keyspace.database.hasTables && !evaluator.isPlanning
+            && !(id.spec.isWrite && programSender.convertsHashes)
     }
 
     /// The first command has had no effect. It fails with `error` unless it has parts.
@@ -353,7 +374,7 @@ final class ProgramExecutor {
                 if !retry.isEmpty { queue[last].replace(with: retry) }
             }
         }
-        programSender.publish(result.messages)
+        programSender.didCommit(result)
         if divided == nil {
             for reply in responses { finishFirst(with: reply, destination) }
         } else if !responses.isEmpty {

@@ -54,6 +54,9 @@ final class ProgramSender {
 
     // MARK: Requests
 
+    /// Whether the results of programs ask this router to convert large hashes to tables.
+    var convertsHashes: Bool { evaluation.convertsInPrograms }
+
     /// Commands without a key go where the scripts are stored.
     func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
@@ -62,6 +65,7 @@ final class ProgramSender {
     func program(of batch: ProgramBatch) -> Program {
         var program = Program(version: pipeline.version)
         program.commands = batch.commands
+        program.convertsHashes = convertsHashes
         if batch.hasScript, !connection.isFree { program.rules = connection.account?.rules ?? [] }
         return program
     }
@@ -136,8 +140,10 @@ final class ProgramSender {
 
     // MARK: Replies
 
-    func publish(_ messages: [ProgramResult.Message]) {
-        for message in messages {
+    /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
+    func didCommit(_ result: ProgramResult) {
+        for hash in result.largeHashes { router.recordLargeHash(hash.key, isNew: hash.isNew) }
+        for message in result.messages {
             router.publish(message.payload, to: message.channel, isSharded: message.isSharded) {
                 _ in
             }

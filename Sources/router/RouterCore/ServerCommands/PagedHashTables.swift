@@ -24,7 +24,7 @@ final class PagedHashTables {
     }
 
     func mayExist(_ name: UnsafeRawBufferPointer) -> Bool {
-        keyspace.database.hasTables && evaluation.takesHashes && Limits.isValidTableName(name)
+        keyspace.database.hasTables && evaluation.canReadPages && Limits.isValidTableName(name)
     }
 
     /// For the deferred barrier in `slot`, which fails with `refusal` if there is no such hash.

@@ -106,7 +106,12 @@ final class TransactionEvaluator {
         var program = programSender.program(of: batch)
         program.isTransaction = true
         program.requiresPagedHash = pending.need == .records
-        if pending.need != .required { program.tableNames = pending.tableNames }
+        if pending.need == .required {
+            // Such a transaction cannot use a table, so it must not turn its hashes into tables.
+            program.convertsHashes = false
+        } else {
+            program.tableNames = pending.tableNames
+        }
         program.watched = transaction.watched.map {
             Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
         }
@@ -195,7 +200,7 @@ final class TransactionEvaluator {
                 message.payload, to: message.channel, isSharded: message.isSharded,
                 slot: message.slot)
         }
-        programSender.publish(result.messages)
+        programSender.didCommit(result)
         for (command, reply) in zip(pending.commands, result.replies) {
             programSender.finish(command, with: reply, chargedSlot: pending.commands.first?.slot)
         }

@@ -140,13 +140,14 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
 
     @Test(arguments: [
         (FormatVersion.fifth, false, false), (.sixth, false, true), (.sixth, true, false),
+        (.seventh, true, true),
     ])
-    func hashesRunAsProgramsUnlessTheyAreConverted(
+    func hashesRunAsProgramsUnlessVersion6ConvertsThem(
         version: FormatVersion, converts: Bool, isEvaluated: Bool
     ) {
         let parts = Parts(TestHost(formatVersion: version) { $0.convertsLargeHashes = converts })
         let policy = EvaluationPolicy(parts.keyspace, parts.transaction, parts.pipeline)
-        #expect(policy.takesHashes == isEvaluated)
+        #expect(policy.evaluatesHashes == isEvaluated)
     }
 
     @Test func aCommandWaitsUntilAControllerHasConfirmedTheMap() {

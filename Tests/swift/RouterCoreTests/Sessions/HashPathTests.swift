@@ -1,0 +1,57 @@
+// Which executor runs a command on a hash that is not a table.
+
+import KVBase
+import ShardCore
+import Testing
+
+@testable import RouterCore
+
+/// `TestHost` sets `hashes.convert`. Its nodes refuse programs, so these tests look only at the requests.
+@Suite struct HashPathTests {
+    private func send(_ commands: [String], at version: FormatVersion) -> (
+        codes: [OperationCode], usesLegacy: Bool, host: TestHost
+    ) {
+        let host = TestHost(formatVersion: version)
+        var codes: [OperationCode] = []
+        host.willApply = { codes.append($0.code) }
+        let client = host.connect()
+        client.send(commands)
+        host.run()
+        return (codes, client.session?.executors.existing.inlineHashes != nil, host)
+    }
+
+    @Test(arguments: [
+        (["HSET h:1 f v"], OperationCode.execute), (["HDEL h:1 f"], .execute),
+        (["HGET h:1 f"], .query), (["HGETALL h:1"], .query),
+        (["MULTI", "HINCRBY h:1 n 1", "HGET h:2 f", "EXEC"], .execute),
+    ])
+    func conversionUsesProgramsFromVersion7(commands: [String], code: OperationCode) {
+        let (old, new) = (send(commands, at: .sixth), send(commands, at: .seventh))
+        #expect(old.usesLegacy && !old.codes.contains(code))
+        #expect(!new.usesLegacy && new.codes == [code])
+    }
+
+    @Test(arguments: [false, true]) func aWriteAboveOneMiBGetsATable(isTransaction: Bool) {
+        let value = String(repeating: "v", count: 600_000)
+        let write = "HSET h:1 a \(value) b \(value)"
+        let sent = send(isTransaction ? ["MULTI", write, "EXEC"] : [write], at: .seventh)
+        #expect(!sent.usesLegacy && sent.codes == (isTransaction ? [.transact] : [.put, .put]))
+        #expect(sent.host.tableRequests.count == 1)
+    }
+
+    @Test(arguments: [FormatVersion.fifth, .sixth, .seventh])
+    func deletingOneKeyNeedsNoHashExecutor(version: FormatVersion) {
+        let host = TestHost(formatVersion: version)
+        let client = host.connect()
+        #expect(host.exchange(client, "SET k v", "DEL k", "DEL k") == ["OK", "1", "0"])
+        #expect(client.session?.executors.existing.inlineHashes == nil)
+    }
+
+    @Test func plainCommandsCreateNoExecutor() throws {
+        let host = TestHost(formatVersion: .seventh)
+        let client = host.connect()
+        _ = host.exchange(client, "PING", "SET k v", "GET k", "HSET t f v", "CLIENT LIST")
+        let existing = try #require(client.session).executors.existing
+        #expect(existing.programs == nil && existing.evaluator == nil && existing.pubSub == nil)
+    }
+}
