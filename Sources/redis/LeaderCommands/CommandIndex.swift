@@ -7,7 +7,7 @@ import RedisCommands
 struct CommandIndex: Sendable {
     private struct Row {
         var name: Bytes
-        /// Empty unless it is a subcommand.
+        /// The name of the subcommand; empty for a top-level command.
         var subcommand: Bytes
         var command: LeaderCommand
     }

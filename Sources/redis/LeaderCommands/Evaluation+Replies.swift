@@ -10,7 +10,7 @@ extension Evaluation {
         throw .replyTooLarge
     }
 
-    /// Refuses before the work is done. The shortest bulk string has 6 bytes.
+    /// Throws if that many elements cannot fit into a reply, before they are read. The shortest bulk string has 6 bytes.
     static func checkReply(elements count: Int) throws(DatabaseError) {
         guard count <= Limits.programBytesMax / 6 else { throw .replyTooLarge }
     }
@@ -19,7 +19,7 @@ extension Evaluation {
 
     func write(_ isTrue: Bool) { reply.integer(isTrue ? 1 : 0) }
 
-    /// Nil becomes null.
+    /// Writes a bulk string, or a null for nil.
     func write(_ bytes: ByteSlice?) throws(DatabaseError) {
         guard let bytes else { return reply.null() }
         bytes.withUnsafeBytes { reply.bulk($0) }
@@ -44,7 +44,7 @@ extension Evaluation {
         for _ in 0..<count { try write(elements.next()) }
     }
 
-    /// The same for members, perhaps with their scores. Only RESP3 nests the pairs.
+    /// Writes an array of the first `count` members, optionally with their scores. Only RESP3 nests the pairs.
     func write(_ count: Int, of elements: Elements<ScoredMember>, withScores: Bool)
         throws(DatabaseError)
     {
@@ -65,7 +65,7 @@ extension Evaluation {
         if withScore { write(element.score) }
     }
 
-    /// For a blocking pop that found nothing.
+    /// Makes a blocking pop that found nothing wait for a write to the keys at these positions.
     func block(on keys: Range<Int>, of command: ParsedCommand) {
         wait = Wait(keys: keys.map(command.bytes), consumes: true)
         reply.nullArray()

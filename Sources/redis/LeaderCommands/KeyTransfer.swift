@@ -9,13 +9,13 @@ import ValueCore
 
 /// The commands that copy a key between leaders. Only routers send them.
 public enum KeyTransfer {
-    /// Reading and rewriting a field takes about 10 microseconds of the leader's event loop.
+    /// The most fields that `rebuild` accepts. Each takes about 10 microseconds of the leader's event loop.
     static let rebuiltFieldsMax = 20_000
 
-    /// Replies with an array of parts, each small enough for an argument. It is empty if the key is missing.
+    /// Returns the command that reads a key as an array of parts, each small enough for an argument, or none if it is missing.
     public static func dump(_ key: Bytes) -> [Bytes] { [Bytes(dumping.spec.name.utf8), key] }
 
-    /// Replies as COPY does.
+    /// Returns the command that writes the parts to a key, and replies as COPY does.
     public static func restore(_ parts: [Bytes], at key: Bytes, replaces: Bool) -> [Bytes] {
         [Bytes(restoring.spec.name.utf8), key, Bytes((replaces ? "REPLACE" : "NEW").utf8)] + parts
     }
@@ -52,7 +52,7 @@ public enum KeyTransfer {
         evaluation.write(true)
     }
 
-    /// Database 0 has forms of its own for hashes.
+    /// Writes the hash field by field, because database 0 stores hashes in other forms than the source does.
     private static func rebuild(_ hash: PagedHash, at key: Bytes, _ evaluation: Evaluation)
         throws(DatabaseError)
     {

@@ -62,7 +62,7 @@ public final class Evaluation {
 public struct Wait: Sendable {
     /// A write to any of them may unblock the command.
     public var keys: [Bytes]
-    /// It removes what it finds, so a write needs to wake only one such waiter.
+    /// The command removes what it finds, so a write needs to wake only one such waiter.
     public var consumes: Bool
     /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID.
     public var retry: [Bytes]?

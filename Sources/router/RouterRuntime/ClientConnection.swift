@@ -15,7 +15,7 @@ final class ClientConnection: ClientTransport, TCPConnectionDelegate {
     private unowned let host: RouterLoop
     /// Nil once the socket has closed, which ends the reference cycle.
     @exclusivity(unchecked) private var session: ClientSession?
-    /// From the PROXY header.
+    /// The client's address from the PROXY header.
     private var proxied: SocketAddress?
 
     init(_ tcp: TCPConnection, host: RouterLoop) {

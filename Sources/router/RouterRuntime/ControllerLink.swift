@@ -12,9 +12,8 @@ import TelemetryCore
 import Trust
 import WireProtocol
 
-/// Follows the map at every controller that is reachable; the newest revision wins, so it does not
-/// matter which of them acts. Table requests go to the one that acts in the highest term, and on to the next
-/// when that one refuses without having done anything.
+/// Follows the cluster map at every reachable controller, and adopts the newest revision. Table requests go to the
+/// controller that is active in the highest term, and to the next one if that refuses without effect.
 final class ControllerLink {
     fileprivate unowned let host: RouterLoop
     private let router: Router
@@ -25,7 +24,7 @@ final class ControllerLink {
     private var lastRefresh = Instant.origin
     /// An ID that no other process ever gets; nil until it has been requested.
     private(set) var number: NodeID?
-    /// When the first of the table requests was made that ended without an answer; nil once one was answered.
+    /// When the first table request was made that timed out; nil once a controller has responded again.
     private(set) var silentSince: Instant?
 
     private static let requestsMax = 10_000
@@ -38,7 +37,7 @@ final class ControllerLink {
         var deadline: Instant
         var objection: (() -> DatabaseError?)?
         var completion: (DatabaseError?) -> Void
-        /// The end it was sent to; nil while it waits.
+        /// The index of the controller that it was sent to; nil while it waits.
         var end: Int?
     }
 
@@ -57,12 +56,12 @@ final class ControllerLink {
     /// Whether any controller can be asked.
     var isConnected: Bool { choice.hasCandidate }
 
-    /// Whether one that acts would tell this router of new leaders.
+    /// Whether an active controller is connected, which would announce new leaders.
     var hearsActiveController: Bool { active != nil }
 
     private var active: Int? { choice.active }
 
-    /// Why a controller does not speak with this router, as it said at the last attempt.
+    /// The reason for which a controller refused to authenticate this router at the last attempt.
     var refusal: String? {
         ends.lazy.compactMap(\.lastError).first { $0.code == .unauthenticated }?.message
     }
@@ -71,7 +70,7 @@ final class ControllerLink {
 
     // MARK: Map
 
-    /// Asks for what changed since the router's map, unless that was done just now.
+    /// Asks for the changes since the router's map, at most once per `refreshInterval`.
     func refresh(now: Instant) {
         guard now - lastRefresh >= Self.refreshInterval else { return }
         lastRefresh = now
@@ -83,7 +82,7 @@ final class ControllerLink {
         for end in ends { end.connection?.send(.unreachable) { $0.write(node) } }
     }
 
-    /// For the history of load, which has a gap while no controller acts.
+    /// Sends the load by client to the active controller. Without one, the load history has a gap.
     func send(_ clients: [ClientHeat]) {
         guard !clients.isEmpty, let active, ends[active].takesClientHeat else { return }
         ends[active].connection?.send(.clientHeat) { writer in
@@ -91,7 +90,7 @@ final class ControllerLink {
         }
     }
 
-    /// Quotas exist only from level 6 on, so the controller knows the frame.
+    /// Sends quota usage. Quotas exist only from format version 6, so the controller knows the frame.
     func report(_ usage: [QuotaUsage]) {
         guard let active else { return }
         ends[active].connection?.send(.quotaUsage) { writer in
@@ -105,7 +104,7 @@ final class ControllerLink {
         ends[active].connection?.send(.transactionLinks) { report.encode(into: &$0) }
     }
 
-    /// Also to standbys, so that the history survives a failover.
+    /// Sends telemetry to all controllers, including standbys, so that the history survives a failover.
     func sendTelemetry() { for end in ends { end.sendTelemetry() } }
 
     /// Compares clocks with the active controller.
@@ -120,7 +119,7 @@ final class ControllerLink {
             trip, from: name, now: host.loop.now, wallClock: EventLoop.wallClockNanoseconds())
     }
 
-    /// A controller acts: its clock is asked for at once when that is news.
+    /// Records that a controller is active. If it was not before, the clocks are compared at once.
     private func acts(_ index: Int, in term: Term?) {
         if choice.didClaimActive(index, term: term) { ping() }
     }
@@ -221,7 +220,7 @@ final class ControllerLink {
         host.wakeForControllers()
     }
 
-    /// Tries again what waits, and ends what is over its deadline. True while something waits.
+    /// Resends waiting requests, and fails those past their deadline. Returns whether any remain.
     func advance(now: Instant) -> Bool {
         // In order of age, for fairness and so that a run is repeatable.
         for id in requests.keys.sorted() {
@@ -295,9 +294,9 @@ private final class ControllerEnd: RPCConnectionDelegate {
     private let address: SocketAddress
     private unowned let link: ControllerLink
     private var client: RPCClient?
-    /// An update did not fit the router's map; the whole map was asked for, and has not begun to come.
+    /// An update did not fit the router's map, so the whole map was requested, and has not started to arrive.
     var isBehind = false
-    /// It was asked for the map, and has not said since that it does not act.
+    /// The controller was asked for map updates, and has not become a standby since.
     var isWatched = false
     var takesClientHeat = false
     private(set) var lastError: DatabaseError?

@@ -9,7 +9,7 @@ struct InheritedSocket {
     /// Nil for a Unix socket.
     let address: SocketAddress?
 
-    /// The router advertises the first, so those that other machines can reach come first.
+    /// Returns the sockets from systemd. The router advertises the first, so those that other machines can reach come first.
     static func all() -> [InheritedSocket] {
         let sockets = ServiceManager.listeningSockets.map {
             InheritedSocket(descriptor: $0.descriptor, address: SocketAddress(of: $0.descriptor))

@@ -9,7 +9,7 @@ import RouterCore
 import ShardCore
 import WireProtocol
 
-/// Keeps a connection to one node up, passes frames on and answers in.
+/// Maintains the connection to one node, sends its requests, and passes its responses to the router.
 final class NodeClient: RPCConnectionDelegate {
     let node: NodeID
     let address: String
@@ -19,7 +19,7 @@ final class NodeClient: RPCConnectionDelegate {
     private var isClosed = false
     /// When the node last answered.
     private var heardAt = Instant.origin
-    /// The last thing that was seen of the node is a connection refused or broken.
+    /// The last attempt to connect failed, or the connection broke.
     private(set) var isLost = false
 
     init(node: NodeID, address: SocketAddress, text: String, host: RouterLoop) {
@@ -34,10 +34,10 @@ final class NodeClient: RPCConnectionDelegate {
 
     var isOpen: Bool { client?.connection != nil }
 
-    /// Has it answer, so that `silence` tells of a connection that only seems to stand.
+    /// Pings the node, so that `silence` reveals a dead connection that still appears open.
     func ping() { client?.connection?.ping() }
 
-    /// How long nothing has come from it.
+    /// The time since the node connected or last answered a ping.
     func silence(at now: Instant) -> Nanoseconds { now - heardAt }
 
     var unsentBytes: Int { client?.connection?.pendingBytes ?? 0 }
@@ -70,7 +70,7 @@ final class NodeClient: RPCConnectionDelegate {
         }
     }
 
-    /// Closes for good, as when the node left the cluster.
+    /// Closes the connection without reconnecting, as when the node has left the cluster.
     func close() {
         isClosed = true
         router.nodeDidClose(node, wasRefused: false)

@@ -18,16 +18,15 @@ import Threads
 import Trust
 import WireProtocol
 
-/// Everything of a router that lives on its loop's thread.
+/// Owns a `Router` with its sockets and timers, all of which are confined to the event loop's thread.
 final class RouterLoop: LoopService {
-    /// The longest stop, however long requests may take: below the stop time-out of the unit.
+    /// The longest shutdown, whatever the request deadline. It is below the stop timeout of the systemd unit.
     private static let stopMax = Nanoseconds.seconds(60)
-    /// For so long after its last question a load balancer counts as one.
+    /// A load balancer is assumed to be present for this long after the last KV.READY.
     private static let checkMemory = Nanoseconds.seconds(30)
-    /// Descriptors that clients leave alone, besides two for each node: for controllers, the admin server
-    /// and files.
+    /// The file descriptors reserved for controllers, the admin server and files, besides two for each node.
     private static let descriptorsKept = 48
-    /// Several times within `RouterReadiness.silenceMax`.
+    /// How often nodes are pinged, which is several times within `RouterReadiness.silenceMax`.
     private static let pingInterval = Nanoseconds.milliseconds(250)
     /// How often to look for clients that requiring authentication would lock out.
     private static let surveyInterval = Nanoseconds.seconds(10)
@@ -44,7 +43,7 @@ final class RouterLoop: LoopService {
     let telemetry: TelemetryReporter
     private(set) var controllers: ControllerLink!
     private(set) var router: Router!
-    /// Since the last telemetry report.
+    /// The highest command latency since the last telemetry report.
     var slowestRequest = Nanoseconds.zero
     var usage: UsageTracker
     private let descriptorsMax: Int
@@ -57,13 +56,13 @@ final class RouterLoop: LoopService {
     private var timer: LoopTimer?
     private var timerAt = Instant.distantFuture
     private var isControllerTimerArmed = false
-    /// When KV.READY was asked for last.
+    /// When a client last sent KV.READY.
     var checkedAt: Instant?
     private var phase = Phase.serving
     /// The longest request deadline since the start, for which requests may still be retried after a reload.
     private var longestDeadline: Nanoseconds
 
-    /// A router ends step by step.
+    /// The progress of a shutdown.
     private enum Phase {
         case serving
         /// Serves until load balancers have noticed, then goes through `Router.shutdown`.
@@ -143,7 +142,7 @@ final class RouterLoop: LoopService {
         }
     }
 
-    /// Where clients reach it.
+    /// The address on which the router accepts clients.
     var localAddress: SocketAddress { listeners.first?.localAddress ?? options.listen }
 
     func hello(expecting node: NodeID) -> Hello {
@@ -155,7 +154,7 @@ final class RouterLoop: LoopService {
             supportsTelemetry: true)
     }
 
-    /// Takes over the cluster's number from the first controller that tells it.
+    /// Adopts the cluster ID from the first controller that connects.
     func learn(cluster: UInt64) {
         if self.cluster == 0 { self.cluster = cluster }
     }
@@ -195,10 +194,10 @@ final class RouterLoop: LoopService {
 
     // MARK: Nodes
 
-    /// By ID, so that a simulation is repeatable.
+    /// The nodes in order of ID, so that a simulation is repeatable.
     private var sortedNodes: [NodeClient] { nodes.values.sorted { $0.node < $1.node } }
 
-    /// Nodes whose connection was refused or broke and is not made again, in order.
+    /// The nodes whose connection failed and has not been reestablished, in order of ID.
     var lostNodes: [NodeID] { sortedNodes.filter(\.isLost).map(\.node) }
 
     func mapDidChange() {
@@ -240,7 +239,7 @@ final class RouterLoop: LoopService {
         }
     }
 
-    /// Sees to it that waiting table requests are looked at.
+    /// Arms the timer that retries and expires table requests.
     func wakeForControllers() {
         guard !isControllerTimerArmed else { return }
         isControllerTimerArmed = true
@@ -269,8 +268,7 @@ final class RouterLoop: LoopService {
 
     var isStopping: Bool { phase != .serving }
 
-    /// KV.READY says no from now on. Where a load balancer asks for it, clients are served until it has
-    /// heard that.
+    /// Begins the shutdown, and makes KV.READY fail. If a load balancer polls that, clients are served for `stop.delay` more.
     func stop() {
         guard !isStopping else { return }
         phase = .leaving
@@ -281,8 +279,8 @@ final class RouterLoop: LoopService {
         loop.schedule(after: delay) { [unowned self] in leave(within: Self.stopMax - delay) }
     }
 
-    /// Stops accepting clients, and ends the loop once all replies are written.
-    /// A socket that systemd keeps goes on taking connections for the next process.
+    /// Stops accepting clients, and ends the loop once all replies are written. A socket from systemd continues to
+    /// queue connections for the next process.
     private func leave(within time: Nanoseconds) {
         for listener in listeners { listener.close() }
         controllers.send(router.meter.takeReport())
@@ -305,7 +303,7 @@ final class RouterLoop: LoopService {
         loop.stop()
     }
 
-    /// Lets go of everything, after the loop has ended.
+    /// Releases threads, sessions and connections. Call after the loop has ended.
     func close() {
         passwords.close()
         telemetry.close()

@@ -12,7 +12,7 @@ import SystemdSupport
 import Trust
 
 public enum RouterMain {
-    /// Beside those that every daemon has.
+    /// The router's settings, in addition to those that every daemon has.
     static let settings: [Setting] =
         ownSettings + KeyringSettings.memberDeclarations + KeyringSettings.routerDeclarations
         + KeyringSettings.declarations(directory: "`security` in $STATE_DIRECTORY")
@@ -178,7 +178,7 @@ extension RouterOptions {
         follow(settings)
     }
 
-    /// Takes over what a running router follows.
+    /// Applies the settings that can be reloaded.
     mutating func follow(_ settings: Settings) {
         core.clientsMax = settings.integer("clients.max")
         core.createsImplicitTables = settings.boolean("tables.implicit")

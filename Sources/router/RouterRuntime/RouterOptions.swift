@@ -9,20 +9,20 @@ import RouterCore
 struct RouterOptions: Sendable {
     var core = RouterSettings()
     var listen: SocketAddress
-    /// What others are told instead.
+    /// The address that is advertised instead of `listen`.
     var announced: SocketAddress?
     /// Listening sockets from systemd, used instead of `listen`. The first is advertised.
     var inheritedSockets: [Int32] = []
     var controllers: [SocketAddress]
-    /// Where its admin server is; empty without one.
+    /// The advertised address of the admin server; empty without one.
     var advertisedAdmin: String
-    /// They say for whom they speak.
+    /// The networks of trusted proxies, which may send a PROXY header.
     var proxies: [HostNetwork] = []
-    /// By get, put, delete, list.
+    /// The latency histograms of nodes' responses, for get, put, delete and list.
     var upstreamDurations: [DurationHistogram] = []
-    /// By operation class.
+    /// The latency histograms of commands, by operation class.
     var requestDurations: [DurationHistogram] = []
-    /// How long it serves on when it is told to stop, for load balancers to notice.
+    /// How long the router continues to serve after a stop signal, so that load balancers can notice.
     var stopDelay = Nanoseconds.zero
     /// The setting `metrics.names`.
     var exportsNames = true

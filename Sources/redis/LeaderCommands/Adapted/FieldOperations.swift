@@ -83,7 +83,7 @@ struct FieldOperations {
 
     // MARK: Writing
 
-    /// `condition`: must hold for all fields, or none changes.
+    /// Updates fields and writes the reply. `condition` must hold for all fields, or none changes.
     private func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError)
     {
@@ -99,7 +99,7 @@ struct FieldOperations {
 }
 
 extension InlineFields {
-    /// Charges the store for parsing them.
+    /// Parses the fields of an inline hash, and charges the store for that work.
     init(of value: StoredValue?, in store: any RecordStore) throws(DatabaseError) {
         try self.init(of: value, at: store.now)
         try store.charge(all.count * WorkCost.inlineField)

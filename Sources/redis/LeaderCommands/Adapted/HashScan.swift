@@ -23,7 +23,7 @@ struct HashScan {
 
     private var isDivisible: Bool { evaluation.isDivisible && evaluation.largeHashes == .versioned }
 
-    /// `fields`: all those of an inline hash.
+    /// Writes the reply from all `fields` of an inline hash.
     func write(_ fields: [InlineHash.Field]) throws(DatabaseError) {
         guard case .sample(let wanted, _) = request.selection else {
             request.writeReply(fields: fields, sequencer: .zero, into: &evaluation.reply) { _ in []
@@ -45,7 +45,7 @@ struct HashScan {
         }
     }
 
-    /// False for a selection that needs the fields in the order of their names.
+    /// Writes the reply from a paged hash. Returns false for a selection that needs the fields in the order of their names.
     func write(_ hash: PagedHash) throws(DatabaseError) -> Bool {
         switch request.selection {
         case .matching, .range: return false

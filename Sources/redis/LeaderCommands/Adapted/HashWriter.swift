@@ -10,7 +10,7 @@ struct HashWriter {
 
     private var store: any RecordStore { evaluation.store }
 
-    /// Nil, and no change, unless `condition` holds for all fields.
+    /// Returns the result for each field; nil, and no change, unless `condition` holds for all fields.
     func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError) -> [ValueResponse]?
     {

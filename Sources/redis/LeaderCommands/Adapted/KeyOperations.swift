@@ -51,7 +51,7 @@ struct KeyOperations {
         try ResultWriter(definition, command, count: count, into: evaluation)
     }
 
-    /// To a read, a table is a value of its own kind.
+    /// Reads a key. A table's claim is returned as a value of kind `.table` instead of being an error.
     private func valueOrTable(of key: Bytes) throws(DatabaseError) -> NewValue? {
         do {
             return try store.value(of: key)

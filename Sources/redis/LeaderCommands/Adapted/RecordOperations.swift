@@ -12,7 +12,7 @@ import ShardCore
 import ValueCore
 
 struct RecordOperations {
-    /// Only routers send it. Its reply changes when the key is deleted or replaced, but not with its fields.
+    /// An internal command whose reply changes when a hash is deleted or replaced, but not when its fields change.
     static let identity = LeaderCommand(
         CommandSpec(
             name: LeaderCommands.hashIdentity, arity: 2, group: .rangekeeper, access: .names(.read),
@@ -92,7 +92,7 @@ struct RecordOperations {
         }
     }
 
-    /// `value`: nil to delete.
+    /// Sets the field that argument 2 names, or deletes it if `value` is nil.
     private func write(_ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions)
         throws(DatabaseError)
     {

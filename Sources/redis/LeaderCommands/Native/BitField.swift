@@ -133,7 +133,7 @@ struct BitField {
         }
     }
 
-    /// The value of the low bits.
+    /// Wraps a number around to the width and signedness of the field.
     private func wrapped(_ number: Int128) -> Int64 {
         let unused = 64 - bits.count
         let high = UInt64(truncatingIfNeeded: number) << unused

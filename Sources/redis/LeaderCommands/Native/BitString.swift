@@ -22,7 +22,7 @@ struct BitString {
 
     var exists: Bool { stored != nil }
 
-    /// At most 64 bits, as an unsigned number. Bits beyond the end are 0.
+    /// Returns at most 64 bits as an unsigned number. Bits beyond the end are 0.
     func number(at bits: Range<Int>) -> UInt64 {
         bits.reduce(0) { $0 << 1 | (self[$1] ? 1 : 0) }
     }
@@ -87,7 +87,7 @@ struct BitString {
 }
 
 extension ParsedCommand {
-    /// `fieldWidth`: allows `#n`, which stands for n times this.
+    /// Parses a bit offset. With `fieldWidth`, `#n` is accepted and means n times that width.
     func bitOffset(_ position: Int, fieldWidth: Int? = nil) throws(DatabaseError) -> Int {
         let unit = self[position].first == UInt8(ascii: "#") ? fieldWidth : nil
         let digits = UnsafeRawBufferPointer(rebasing: self[position].dropFirst(unit == nil ? 0 : 1))

@@ -31,7 +31,7 @@ struct Operand {
         }
     }
 
-    /// With weighted scores.
+    /// Returns the members with their weighted scores.
     fileprivate func elements() -> Elements<ScoredMember> {
         switch source {
         case .set(let set): set.members().map { ScoredMember($0, weight) }
@@ -64,7 +64,7 @@ struct Combination {
         }
     }
 
-    /// At least one.
+    /// The inputs, of which there is at least one.
     var operands: [Operand]
     var aggregate = Aggregate.sum
     /// An intersection stops at this many members.
@@ -76,7 +76,7 @@ struct Combination {
         self.store = store
     }
 
-    /// In no particular order.
+    /// Returns the resulting members, in no particular order.
     func result(of operation: Operation) throws(DatabaseError) -> [ScoredMember] {
         // Smallest first, as in Redis: the order affects how sums are rounded.
         let bySize = operands.sorted { $0.count < $1.count }

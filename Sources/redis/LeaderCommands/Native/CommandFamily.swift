@@ -10,11 +10,11 @@ struct CommandFamily {
         case first
         /// From argument 1 through this one, which counts from the end if it is negative.
         case through(Int)
-        /// After their number, which is at this position.
+        /// The keys follow their number, which is at this position.
         case counted(at: Int)
         /// Argument 1, and those after their number in argument 2.
         case destinationAndCounted
-        /// `first`: 0 if it varies.
+        /// The closure finds the keys. `first` is the position of the first, or 0 if that varies.
         case found(first: Int, @Sendable (ParsedCommand) -> [Int])
     }
 
@@ -50,10 +50,10 @@ struct CommandFamily {
 extension CommandAccess {
     static let reads = names(.read)
     static let writes = names(.write)
-    /// Changes a key, and returns some of its data.
+    /// The permissions of a command that changes a key and returns some of its data.
     static let takes = names([.read, .write])
-    /// From the first key to the second.
+    /// The permissions of a command that moves data from the first key to the second.
     static let moves = pair([.read, .write], .write)
-    /// Into the first key, from the others.
+    /// The permissions of a command that writes the first key from the others.
     static let stores = pair(.write, .read)
 }

@@ -64,7 +64,7 @@ struct CommonSubsequence {
         return value.content
     }
 
-    /// The last one first.
+    /// Returns the runs of the longest common subsequence, the last one first.
     private static func matches(_ first: Bytes, _ second: Bytes) -> [Match] {
         // At `row * width + column`: the result's length for prefixes of these lengths.
         let width = second.count + 1

@@ -8,7 +8,7 @@ import SecurityCore
 import ValueCore
 
 enum Salvage {
-    /// Each element may change other pages of the destination, and the writes of a command are limited.
+    /// The most elements per call. Each may change other pages of the destination, and the writes of a command are limited.
     private static let batchElementsMax = 500
     private static let batchBytesMax = 256 << 10
 

@@ -39,7 +39,7 @@ enum SetCommands {
             "iterate over a set; returns one page of members and the next cursor", run: scan),
     ]
 
-    /// Numerically if all are integers, as Redis returns small sets; otherwise by their bytes.
+    /// Sorts numerically if all members are integers, as Redis returns small sets, and otherwise by their bytes.
     static func sorted(_ members: [ByteSlice]) -> [ByteSlice] {
         var numbered: [(number: Int64, member: ByteSlice)] = []
         for member in members {

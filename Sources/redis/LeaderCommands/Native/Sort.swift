@@ -28,7 +28,7 @@ struct Sort {
     private var isAlphabetic = false
     private var keepsOrder = false
     private var offset = 0
-    /// Negative for no limit.
+    /// The most elements to return; negative for no limit.
     private var limit = -1
     /// The number of `GET #`.
     private var getCount = 0

@@ -72,7 +72,7 @@ enum SortedSetAlgebraCommands {
         }
     }
 
-    /// Returns whether WITHSCORES is among them.
+    /// Parses the options, and returns whether WITHSCORES is among them.
     private static func readOptions(
         _ command: ParsedCommand, from start: Int, _ operation: Combination.Operation,
         _ output: Output, into combination: inout Combination

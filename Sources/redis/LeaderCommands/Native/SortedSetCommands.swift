@@ -85,7 +85,7 @@ enum SortedSetCommands {
             }
         }
 
-        /// Nil if a condition fails.
+        /// Returns the score that ZADD stores; nil if a condition fails.
         func newScore(_ given: Score, after old: Score?) throws(DatabaseError) -> Score? {
             guard let old else { return ifPresent ? nil : given }
             guard !ifAbsent else { return nil }

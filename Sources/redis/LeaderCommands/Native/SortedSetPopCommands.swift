@@ -87,7 +87,7 @@ enum SortedSetPopCommands {
         return nil
     }
 
-    /// `nests`: each member forms an array with its score.
+    /// Removes members and writes them. With `nests`, each member forms an array with its score.
     private static func pop(
         _ count: Int, from set: StoredSortedSet, lowest: Bool, nests: Bool,
         into evaluation: Evaluation

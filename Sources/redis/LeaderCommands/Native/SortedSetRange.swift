@@ -29,7 +29,7 @@ enum SortedSetRange {
             }
     }
 
-    /// Counted from the lowest score. `isReversed`: ranks were given from the highest.
+    /// Returns the ranks in the range, counted from the lowest score. With `isReversed` they were given from the highest.
     func ranks(in set: StoredSortedSet, isReversed: Bool = false) throws(DatabaseError) -> Range<
         Int
     > {

@@ -56,7 +56,7 @@ enum SortedSetRangeCommands {
         private(set) var withScores = false
         private let range: SortedSetRange
         private var offset = 0
-        /// Negative for no limit.
+        /// The most members to return; negative for no limit.
         private var limit = -1
 
         /// `fixedKind`: nil if options choose the kind and the direction.

@@ -98,7 +98,7 @@ struct StreamOptions {
     private(set) var id: (value: NewStreamID, position: Int)?
     private var threshold: Threshold?
     private var isApproximate = false
-    /// 0 for none.
+    /// The most entries that a trim removes; 0 for no limit.
     private var limit: Int?
 
     init(_ command: ParsedCommand, adds: Bool) throws(DatabaseError) {

@@ -22,7 +22,7 @@ public struct BlockedClients<Waiter> {
     }
 
     private var clients: [Ticket: (waiter: Waiter, queues: Set<QueueID>)] = [:]
-    /// Each is sorted, and not empty.
+    /// The tickets of each queue, which are sorted and never empty.
     private var queues: [QueueID: [Ticket]] = [:]
     private var serial: UInt64 = 0
 
@@ -45,7 +45,7 @@ public struct BlockedClients<Waiter> {
         return ticket
     }
 
-    /// Nil if it was woken already.
+    /// Removes a waiter and returns it; nil if it was woken already.
     public mutating func remove(_ ticket: Ticket) -> Waiter? {
         guard let client = clients.removeValue(forKey: ticket) else { return nil }
         for id in client.queues {

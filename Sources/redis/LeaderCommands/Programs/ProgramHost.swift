@@ -23,7 +23,7 @@ public protocol ProgramHost: AnyObject {
     var elapsed: Nanoseconds { get }
 
     func holds(_ key: Bytes) -> Bool
-    /// Includes expired values.
+    /// Reads a record, even if it has expired.
     func value(of key: HashedBytes) throws(DatabaseError) -> NewValue?
     /// A hint that the next evaluation may read this page and those that follow it.
     func expectPages(from key: HashedBytes)
@@ -32,7 +32,7 @@ public protocol ProgramHost: AnyObject {
     func nextRandom() -> UInt64
     /// Returns a sequencer below those of the program's effects.
     func nextSequencer() -> Sequencer
-    /// Nil unless the record's last write is applied.
+    /// Returns the sequencer of a record; nil unless its last write is applied.
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer?
 }
 
@@ -51,9 +51,9 @@ public protocol ScriptEngine: AnyObject {
 }
 
 public enum ScriptOutcome {
-    /// In RESP. An error of the script is a reply too.
+    /// The script's reply in RESP. An error of the script is a reply too.
     case reply(Bytes)
-    /// Names the limit.
+    /// The script exceeded the limit that the text names.
     case exceeded(String)
     case aborted
 }

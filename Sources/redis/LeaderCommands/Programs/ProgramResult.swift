@@ -32,7 +32,7 @@ public struct ProgramResult: Sendable {
     }
 
     public var ending = Ending.finished
-    /// In RESP, one for each command that was run.
+    /// The replies in RESP, one for each command that was run.
     public var replies: [Bytes] = []
     public var messages: [Message] = []
     /// Empty unless `Program.convertsHashes` is set.

@@ -156,7 +156,7 @@ public struct ProgramRunner {
         }
     }
 
-    /// True unless the client is to get the error.
+    /// Returns true if the error ends the program so that it can be sent again, and false if the client gets the error.
     private mutating func stops(after error: DatabaseError) -> Bool {
         if error.fault != nil { fault = error }
         if host.isObstructed || fault != nil { return true }
@@ -215,7 +215,7 @@ public struct ProgramRunner {
 }
 
 extension Evaluation {
-    /// A command that fails changes nothing.
+    /// Runs a command and returns its reply. A command that fails changes nothing.
     func run(_ definition: LeaderCommand, _ command: ParsedCommand, in workspace: Workspace)
         -> (reply: Bytes, error: DatabaseError?)
     {

@@ -14,7 +14,7 @@ final class ScriptRunner {
         var slot: UInt16?
     }
 
-    /// Each script has its own limit. This one keeps a transaction of many from holding the event loop.
+    /// No script of a transaction starts after this time, so that many short ones cannot hold the event loop.
     private static let transactionTimeMax = Nanoseconds.milliseconds(100)
     private static let guessesPerMissingPage = 8
 
@@ -128,7 +128,7 @@ final class ScriptRunner {
         }
     }
 
-    /// A wrong reply can make a script loop, so it continues only while it finds further missing pages.
+    /// Whether a script may continue past a missing page. A wrong reply can make it loop, so it must keep finding new ones.
     private var mayGuess: Bool {
         workspace.pageMisses.all <= Self.guessesPerMissingPage * workspace.pageMisses.distinct
     }

@@ -24,17 +24,17 @@ public struct UnappliedEffects {
 
     private struct Version {
         var value: NewValue?
-        /// Nil while it is staged.
+        /// The log entry that has this version; nil while it is staged.
         var entry: LogIndex?
     }
 
     private var versions: [Key: Version] = [:]
     private var staged: [(key: Key, shard: ShardID, epoch: Epoch)] = []
-    /// In log order.
+    /// The keys that each unapplied entry writes, in log order.
     private var logged: [(entry: LogIndex, keys: [Key])] = []
     /// The last entry with pages that are not among `versions`, for each table.
     private var otherPages: [TableID: LogIndex] = [:]
-    /// An upper bound of their size in the log.
+    /// An upper bound on the size of the staged records in the log.
     public private(set) var stagedBytes = 0
 
     public init() {}
@@ -50,7 +50,7 @@ public struct UnappliedEffects {
             || versions.contains { $0.key.table == table && $0.value.value?.kind == .page }
     }
 
-    /// For pages that no program can read before `entry` is applied.
+    /// Records that `entry` writes pages of the table, which no program can read before it is applied.
     public mutating func recordPages(of table: TableID, in entry: LogIndex) {
         otherPages[table] = entry
     }
@@ -69,7 +69,7 @@ public struct UnappliedEffects {
         }
     }
 
-    /// The caller must log them all in `entry`.
+    /// Removes and returns the staged records, all of which the caller must log in `entry`.
     public mutating func takeStaged(for entry: LogIndex) -> [Staged] {
         defer { (staged, stagedBytes) = ([], 0) }
         if !staged.isEmpty { logged.append((entry, staged.map(\.key))) }

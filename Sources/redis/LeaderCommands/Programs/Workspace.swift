@@ -103,7 +103,7 @@ final class Workspace: RecordStore {
 
     var savepoint: Savepoint { Savepoint(undoCount: undo.count, usage: usage) }
 
-    /// Reads stay charged.
+    /// Undoes the writes since the savepoint. Reads stay charged.
     func rollBack(to savepoint: Savepoint) {
         while undo.count > savepoint.undoCount, let (key, entry) = undo.popLast() {
             entries[key] = entry

@@ -7,28 +7,28 @@ import SecurityCore
 struct AccessPolicy {
     /// The outcome of a login with a name and password.
     enum Claim {
-        /// No password is wanted.
+        /// The login succeeds without a password.
         case welcome(Account)
-        /// The password has to be right.
+        /// The login succeeds if the password matches this secret.
         case password(PasswordCheck.Secret, Account)
-        /// No password is.
+        /// The login fails whatever the password is.
         case unknownUser
     }
 
     /// The credential that a session logged in with.
     struct PasswordLogin {
         fileprivate let user: String
-        /// Nil for `auth.password`.
+        /// The verifier that the password matched; nil if it matched the setting `auth.password`.
         fileprivate let verifier: Bytes?
         /// The user's latest revocation at the time. Comparing revocations needs no synchronized clocks.
         fileprivate let revokedThrough: UInt64
     }
 
     let state: SecurityState
-    /// `auth.password`, as it is meant and as the first release read it; empty when it is not set.
+    /// The setting `auth.password`, and its text as release 0.1 parsed it. Empty if it is not set.
     private let ownPasswords: [Bytes]
     private let accounts: [String: Account]
-    /// By user name.
+    /// The latest revocation of each user, by name.
     private let revokedThrough: [String: UInt64]
     /// The CAs that are no longer trusted, in DER.
     let formerAuthorities: [Bytes]
@@ -58,20 +58,20 @@ struct AccessPolicy {
 
     private var hasDefaultUser: Bool { state.user(named: User.defaultName) != nil }
 
-    /// Until there is a user for clients names mean nothing: a new cluster has one for its operator.
+    /// Whether a user other than an admin exists. Until then, a login may give any user name.
     private var hasClients: Bool { state.users.contains { $0.role != .admin } }
 
-    /// What a new client is that has shown nothing; nil: it must.
+    /// The account of a client that has presented no credentials; nil if clients must authenticate.
     var stranger: Account? { hasDefaultUser || ownPasswords.isEmpty ? formerStranger : nil }
 
-    /// The same for one that came before this router wanted a password.
+    /// The account of a client without credentials that connected before `auth.password` was set.
     var formerStranger: Account? {
         guard state.mode != .require else { return nil }
         guard let user = state.user(named: User.defaultName) else { return everybody }
         return user.passwords.isEmpty ? accounts[user.name] : nil
     }
 
-    /// `match`: the entry of the account's secret that the password matched.
+    /// Returns the record of a successful login. `match` is the entry of the account's secret that the password matched.
     func login(as account: Account, matching match: Bytes) -> PasswordLogin {
         PasswordLogin(
             user: account.name, verifier: account.isUser ? match : nil,

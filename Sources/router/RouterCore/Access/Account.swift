@@ -11,9 +11,9 @@ final class Account: Sendable {
     let permissions: CompiledPermissions
     /// The verifiers of the user's current passwords.
     let verifiers: [Bytes]
-    /// It is one of the cluster's users, rather than the implicit default user.
+    /// The account belongs to one of the cluster's users, rather than to the implicit default user.
     let isUser: Bool
-    /// It has all permissions on all keys, so its commands' keys are not checked.
+    /// The account has all permissions on all keys, so the keys of its commands are not checked.
     let isFree: Bool
 
     init(_ user: User) {

@@ -12,25 +12,25 @@ struct Authentication {
 
     /// What a new access policy means for a connection.
     enum Renewal {
-        /// Without an account, the client has to log in again.
+        /// The connection stays open with this account. If that is nil, the client has to log in again.
         case proceed(Account?, Credential)
         case disconnect
     }
 
     /// Nil while the client has yet to log in.
     private(set) var account: Account?
-    /// Has all permissions on all keys. A copy of the account's flag, for the data path.
+    /// The client has all permissions on all keys. This copies the account's flag to save a load per command.
     private(set) var isFree = false
-    /// It is known whether the client uses TLS, and with which certificate.
+    /// The router has determined whether the client uses TLS, and with which certificate.
     private(set) var isIdentified = false
-    /// Uses plain text where TLS is required.
+    /// The client uses plain text although TLS is required.
     private(set) var isBarred = false
     /// The certificate expired after the login.
     private(set) var hasExpired = false
     private var credential = Credential.none
-    /// Nil unless a login is pending.
+    /// What the client may still send before it logs in; nil unless a login is pending.
     private var allowance: LoginAllowance?
-    /// Has sent a command that needs an account.
+    /// The client has sent a command that needs an account.
     private var hasRequested = false
 
     /// As in Redis, anonymous clients are the default user.
@@ -85,7 +85,7 @@ struct Authentication {
     // MARK: Limits before login
 
     var isLoginPending: Bool { allowance != nil }
-    /// Nil unless a login is pending.
+    /// The bytes received while a login is pending; nil if none is.
     var bytesBeforeLogin: Int? { allowance?.receivedBytes }
 
     mutating func setLoginPending(_ isPending: Bool) {
@@ -101,7 +101,7 @@ struct Authentication {
         allowance?.isExceeded(announcedBytes: announcedBytes) ?? false
     }
 
-    /// False once the login has been pending for more than `timeout`.
+    /// Adds `interval` to the time that a login has been pending. Returns false once that exceeds `timeout`.
     mutating func wait(_ interval: Nanoseconds, timeout: Nanoseconds) -> Bool {
         allowance?.wait(interval, timeout: timeout) ?? true
     }

@@ -10,17 +10,17 @@ public protocol ClientCertificate {
     /// The last second of its validity, since 1970.
     var notAfter: Int64 { get }
     func isRevoked(in state: SecurityState) -> Bool
-    /// `authority`: a CA certificate in DER.
+    /// Whether `authority`, a CA certificate in DER, has signed this certificate.
     func isSigned(by authority: Bytes) -> Bool
 }
 
 extension ClientCertificate {
-    /// `wallClock`: in nanoseconds since 1970.
+    /// `wallClock` is in nanoseconds since 1970.
     func hasExpired(at wallClock: UInt64) -> Bool { notAfter < Int64(wallClock / 1_000_000_000) }
 }
 
 public enum PasswordCheck {
-    /// Passwords stay in memory while they wait for their check.
+    /// The size limit of a password, which stays in memory while it waits for its check.
     static let bytesMax = 4_096
     static let overloadDelay = Nanoseconds.seconds(1)
 
@@ -37,13 +37,13 @@ public enum PasswordCheck {
     /// A client that waits for a check. The check is skipped once no client waits for it.
     public struct Asker {
         public var isWaiting: () -> Bool
-        /// `match`: the entry of the secret that the password matched; nil if it is wrong.
+        /// Receives the entry of the secret that the password matched, or nil if the password is wrong.
         public var response: (_ match: Bytes?) -> Void
     }
 
     public enum Verdict: Equatable, Sendable {
         case accepted(match: Bytes)
-        /// The asker is answered later.
+        /// The result follows through the waiter's `completion`.
         case pending
         /// The session refuses the client after `overloadDelay`, and closes its connection.
         case overloaded

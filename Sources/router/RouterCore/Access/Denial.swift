@@ -10,7 +10,7 @@ enum Denial {
     case command(String)
     case key(Bytes, TablePermissions)
 
-    /// For the log. It omits the key, which may contain personal data.
+    /// The text for the log. It omits the key, which may contain personal data.
     var reason: String {
         switch self {
         case .command(let name): "no permission to run '\(name)'"

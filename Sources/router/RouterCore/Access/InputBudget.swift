@@ -1,6 +1,6 @@
 // The memory that all clients together hold in input that cannot be executed yet.
 
-/// Unauthenticated clients have a budget of their own, so that they cannot displace the commands of users.
+/// Totals the input that clients have buffered. Unauthenticated clients count separately, so they cannot displace users.
 struct InputBudget {
     /// The bytes that one client holds.
     struct Share: Equatable {

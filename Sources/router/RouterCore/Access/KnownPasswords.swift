@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Known passwords skip the login delay. To a guesser at the same address any delay therefore means "wrong", so guesses
-/// count on arrival, whether or not they are ever verified, and too many of them suspend the shortcut.
+/// The passwords that have succeeded from one source, which skip the login delay. A delay thus tells a guesser at that
+/// address "wrong", so guesses count on arrival, verified or not, and too many of them suspend the shortcut.
 struct KnownPasswords {
     static let guessesMax = 16
     /// Guesses are forgotten after this long without one. A successful login does not clear them.
@@ -13,7 +13,7 @@ struct KnownPasswords {
     private var guesses = 0
     private var forgetAt = Instant.origin
 
-    /// False if it was known already.
+    /// Remembers the keyed hash of a correct password. Returns false if it was known already.
     mutating func insert(_ code: Bytes) -> Bool { codes.insert(code).inserted }
 
     func isSuspended(now: Instant) -> Bool { guesses >= Self.guessesMax && now < forgetAt }

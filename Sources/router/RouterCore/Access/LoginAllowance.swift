@@ -13,7 +13,7 @@ struct LoginAllowance {
     private(set) var receivedBytes = 0
     private var lastReadBytes = 0
     private var commands = 0
-    /// Summed from timer ticks, so that a stall of the router does not count against its clients.
+    /// The time without a login, summed from timer ticks so that a stall of the router does not count against the client.
     private var waited = Nanoseconds.zero
 
     mutating func countRead(of byteCount: Int) {
@@ -21,13 +21,13 @@ struct LoginAllowance {
         lastReadBytes = byteCount
     }
 
-    /// False if the command is one too many.
+    /// Counts a command before the login. Returns false if it exceeds the limit.
     mutating func admitCommand() -> Bool {
         commands += 1
         return commands <= Self.commandsMax
     }
 
-    /// To be checked after the commands of a read have run: a successful AUTH may precede a large pipeline.
+    /// Whether the client has sent too much. Call after running a read's commands, since AUTH may precede a large pipeline.
     func isExceeded(announcedBytes: Int) -> Bool {
         commands > Self.commandsMax || max(receivedBytes, announcedBytes) > Self.bytesMax
     }
@@ -37,7 +37,7 @@ struct LoginAllowance {
         if lastReadBytes <= Self.healthCheckBytesMax { self = LoginAllowance() }
     }
 
-    /// False once the client has had more than `timeout`.
+    /// Adds `interval` to the time without a login. Returns false once that exceeds `timeout`.
     mutating func wait(_ interval: Nanoseconds, timeout: Nanoseconds) -> Bool {
         waited = waited + interval
         return waited <= timeout

@@ -3,7 +3,7 @@
 import KVBase
 import SecurityCore
 
-/// A known result needs no second verification. New guesses by the same user and address wait ever
+/// Decides when a password is verified. Known results are reused. Each new guess by the same user and address waits
 /// longer, but never so long that a client with the right password is locked out.
 public struct LoginGate {
     public struct Source: Hashable, Sendable {
@@ -33,16 +33,16 @@ public struct LoginGate {
         case accept(match: Bytes)
         case refuse(after: Nanoseconds)
         case overloaded
-        /// The asker shares the result of an equal attempt that is waiting.
+        /// The client shares the result of an equal attempt that is waiting.
         case joined
-        /// Compare at once, and `record` the result. The asker was not kept.
+        /// The caller must compare the password at once and `record` the result. The waiter was not stored.
         case compareNow
-        /// Then `record` the result, and `removeAskers`.
+        /// The caller must verify the password after this delay, `record` the result, and call `removeWaiters`.
         case verify(after: Nanoseconds)
     }
 
     private static let delayMax = Nanoseconds.seconds(10)
-    /// For a password that was wrong before. It is not a new guess, and delays no other client.
+    /// The delay for a password that was wrong before. That is not a new guess, and delays no other client.
     private static let repeatedDelay = Nanoseconds.seconds(1)
     private static let cachedMax = 10_000
     /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
@@ -51,7 +51,7 @@ public struct LoginGate {
     /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
     private static let waitingReserve = 4_096
 
-    /// By code, the entry of the secret that matched.
+    /// For the code of each correct attempt, the entry of the secret that matched.
     private var right: [Bytes: Bytes] = [:]
     private var wrong: Set<Bytes> = []
     /// Attempts that succeeded before. Only these skip the delay.
@@ -63,7 +63,7 @@ public struct LoginGate {
 
     public init() {}
 
-    /// `isPlainText`: the secret can be compared without hashing.
+    /// Decides how an attempt is checked. `isPlainText` means that the secret can be compared without hashing.
     public mutating func admit(
         _ attempt: Attempt, isPlainText: Bool, asker: PasswordCheck.Asker, now: Instant
     ) -> Decision {
@@ -105,7 +105,7 @@ public struct LoginGate {
 
     public func isKnownWrong(_ attempt: Attempt) -> Bool { wrong.contains(attempt.code) }
 
-    /// `match`: nil for a wrong password.
+    /// Records the result of an attempt. `match` is nil for a wrong password.
     public mutating func record(_ attempt: Attempt, match: Bytes?, now: Instant) {
         let source = attempt.source
         if let match {

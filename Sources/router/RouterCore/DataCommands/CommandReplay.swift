@@ -61,13 +61,13 @@ final class CommandReplay {
         if !isEmpty, pipeline.replies.ring.isEmpty { retained.removeAll() }
     }
 
-    /// The slot's command found that `table` has claimed its key.
+    /// Schedules the slot's command to run again, because it found that `table` has claimed its key.
     func schedule(_ slot: UInt32, on table: TableID) {
         retained.refuse(slot, by: table)
         pipeline.markResumable()
     }
 
-    /// For a barrier within EXEC: a scan of a hash that has become a table since it was queued.
+    /// Handles a barrier within EXEC. A scan of a hash that has become a table since it was queued runs after the commit.
     func runAfterTransaction(_ command: ParsedCommand, _ id: CommandID) {
         guard id.traits.scansHash, let named = keyspace.clientTable(named: command[1])
         else { return pipeline.reply(.refusedInTransaction(id.spec)) }
@@ -115,7 +115,7 @@ final class CommandReplay {
 
     // MARK: Replaying
 
-    /// `dispatch` runs a command whose permissions have been checked.
+    /// Runs the commands that are ready to be replayed. `dispatch` runs one whose permissions have been checked.
     func runPending(_ dispatch: (ParsedCommand, CommandID) -> Void) {
         while !isAwaitingTable,
             let refused = retained.nextRefused(in: pipeline.replies.ring),
@@ -127,7 +127,7 @@ final class CommandReplay {
         }
     }
 
-    /// False if the command must wait.
+    /// Replays or answers one command. Returns false if it must wait.
     private func run(
         _ command: ParsedCommand, _ refused: InFlightHashCommands.Refused,
         _ dispatch: (ParsedCommand, CommandID) -> Void
@@ -164,7 +164,7 @@ final class CommandReplay {
         return true
     }
 
-    /// Precondition: the map has the table, and a command that runs alone is the oldest.
+    /// Runs a command on a table, in its original slot. Precondition: the map has the table, and a barrier is the oldest slot.
     func run(
         _ command: ParsedCommand, in slot: UInt32, on table: TableID,
         _ dispatch: (ParsedCommand, CommandID) -> Void

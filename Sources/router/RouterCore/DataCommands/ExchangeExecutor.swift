@@ -171,7 +171,7 @@ final class ExchangeExecutor {
         }
     }
 
-    /// A move is refused only if both keys exist at one moment, which two separate reads do not show.
+    /// Reads both keys atomically. RENAMENX is refused only if they exist at the same time, which separate reads do not show.
     private func confirmBothExist(_ command: ParsedCommand) {
         let destination = pipeline.destination(running!.slot, Self.confirmationPart)
         var plan = TransactionPlan()

@@ -4,17 +4,17 @@ import KVBase
 /// while `_keys` is split, and below format version 6.
 struct HashGrowth {
     private enum Stage: Equatable {
-        /// It may yet get a TTL, as cached objects do, and is not converted then.
+        /// The hash is large but not yet converted, since it may still get a TTL, as cached objects do.
         case large(since: Instant)
-        /// A controller makes the table.
+        /// A controller has been asked to convert the hash.
         case asked
-        /// It is not converted before then, and writes do not wait.
+        /// The conversion failed. It is not retried before this time, and writes do not wait for it.
         case refused(until: Instant)
     }
 
     private struct Hash {
         var stage: Stage
-        /// Written to it since it was large.
+        /// The bytes written to the hash since it became large.
         var byteCount = 0
     }
 
@@ -35,8 +35,8 @@ struct HashGrowth {
     private var sweptAt = Instant.origin
     private var lastError: DatabaseError?
 
-    /// An update has left the hash large, and without a deadline. `isNew`: there was none of the name before. True: a
-    /// controller is to be asked for a table.
+    /// Records that an update has left the hash large and without a TTL. `isNew` means that the update created the
+    /// hash. Returns true if the caller must ask a controller to convert it.
     mutating func recordLarge(_ name: Bytes, isNew: Bool, now: Instant) -> Bool {
         switch hashes[name]?.stage {
         case .asked: return false
@@ -93,8 +93,7 @@ struct HashGrowth {
 }
 
 extension Router {
-    /// An update has left an inline hash large, or made it so: it becomes a table if it stays
-    /// large. No command waits for that.
+    /// Records that an update has left an inline hash large. The hash is converted in the background if it stays large.
     func recordLargeHash(_ name: Bytes, isNew: Bool) {
         // The response may predate the hash's conversion.
         let canGrow = name.withUnsafeBytes {

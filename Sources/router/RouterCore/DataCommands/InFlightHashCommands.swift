@@ -7,12 +7,12 @@ import KVBase
 import ShardCore
 
 struct InFlightHashCommands: Sendable {
-    /// One that is to be executed again.
+    /// A command that must run again, because its key has become a table.
     struct Refused: Equatable, Sendable {
         var slot: UInt32
-        /// Encoded.
+        /// The command, encoded in RESP.
         var command: Bytes
-        /// It claims the name.
+        /// The table that has claimed the command's key.
         var table: TableID
     }
 
@@ -28,7 +28,7 @@ struct InFlightHashCommands: Sendable {
     private var entries: [Entry] = []
     /// The total size of the entries' commands.
     private var byteCount = 0
-    /// Some may have to be executed again.
+    /// Whether some commands may have to run again.
     private(set) var hasRefused = false
 
     var isEmpty: Bool { entries.isEmpty }
@@ -73,17 +73,16 @@ struct InFlightHashCommands: Sendable {
         }
     }
 
-    /// Precondition for those that take a slot: it is open, and its command is kept.
+    /// Returns the encoded command. Precondition, here and in `refuse`: the slot is open and tracked.
     func command(of slot: UInt32) -> Bytes { entries[index(of: slot)].command }
 
-    /// The command met the claim of `table`.
+    /// Marks the slot's command for a replay, because `table` has claimed its key.
     mutating func refuse(_ slot: UInt32, by table: TableID) {
         entries[index(of: slot)].table = table
         hasRefused = true
     }
 
-    /// The oldest command that is to be executed again. Nil while one before it is under way, which may have to be as
-    /// well.
+    /// Returns the oldest command that must run again; nil while an earlier one is in flight, which may need a replay too.
     mutating func nextRefused(in ring: ReplyRing) -> Refused? {
         dropFirstAnswered(ring)
         guard let first = entries.first, first.table != .none else {

@@ -44,7 +44,7 @@ final class MultiKeyExecutor {
 
     // MARK: Sending
 
-    /// False: the caller has to send one operation per key.
+    /// Sends or defers a command on several keys. Returns false if the caller must send one operation per key.
     func execute(_ command: ParsedCommand, _ id: CommandID) throws(DatabaseError) -> Bool {
         guard id.traits.isMultiKey, command.count > 1 + id.definition.spec.keyStep,
             !transaction.isPlanning, router.formatVersion >= .multiKeyOperations
@@ -92,7 +92,7 @@ final class MultiKeyExecutor {
             positions.map { stableHash(command[$0]) }, isSnapshotRead: false)
     }
 
-    /// Nil when the command cannot be atomic.
+    /// Returns the operations on all keys of the command; nil if they cannot be atomic.
     private func plan(
         _ command: ParsedCommand, _ id: CommandID, ignoring droppedTable: TableID = .none
     ) -> TransactionPlan? {
@@ -145,7 +145,7 @@ final class MultiKeyExecutor {
         }
     }
 
-    /// MSET or DEL as one operation per key. Precondition: there is a table of names.
+    /// Sends MSET or DEL as one operation per key. Precondition: the map has the table of the selected database.
     func updateEachKey(_ command: ParsedCommand, _ id: CommandID, _ slot: UInt32) {
         // Within EXEC, a table that the map lacks makes the transaction start again.
         let flags: OperationFlags =

@@ -9,7 +9,7 @@ import ShardCore
 /// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so
 /// those that share a key with it are sent again too.
 struct MultiKeyQueue: Sendable {
-    /// In the order in which they are tried.
+    /// The ways to send a command, in the order in which they are tried.
     enum Method: Sendable {
         case snapshotRead
         case transaction
@@ -27,7 +27,7 @@ struct MultiKeyQueue: Sendable {
         fileprivate let keys: [UInt64]
         fileprivate let isWrite: Bool
 
-        /// `keys`: their hashes.
+        /// `keys` are the hashes of the command's keys.
         init(slot: UInt32, encoded: Bytes, keys: [UInt64], isWrite: Bool) {
             self.slot = slot
             self.encoded = encoded
@@ -59,7 +59,7 @@ struct MultiKeyQueue: Sendable {
         return keys.contains { key in users[key].map { $0.isWrite || !isSnapshotRead } ?? false }
     }
 
-    /// Precondition: the command is not blocked.
+    /// Adds a command that is being sent. Precondition: `blocks` is false for its keys.
     mutating func append(_ command: Command) {
         commands.append(command)
         for key in command.keys { users[key] = (command.slot, command.isWrite) }
@@ -80,7 +80,7 @@ struct MultiKeyQueue: Sendable {
         return first.keys.contains(where: retriedKeys.contains)
     }
 
-    /// The first command is sent again, as `command`.
+    /// Replaces the first command with `command`, which is being sent again.
     mutating func retryFirst(as command: Command) {
         commands[commands.startIndex] = command
         commands[commands.startIndex].isRetried = true

@@ -11,7 +11,7 @@ enum RecordDetail: UInt32 {
     case level = 1
     /// All conflicting values, and a context.
     case conflicts
-    /// Nothing more. The command is a barrier, and can start over.
+    /// The reply includes nothing extra. The command is a barrier, so it can start over as a program.
     case runsAlone
 }
 

@@ -2,7 +2,7 @@
 
 import RESP
 
-/// One argument as COMMAND DOCS tells it.
+/// One argument of a command, as COMMAND DOCS describes it.
 struct CommandArgument: Equatable {
     enum Kind: String {
         case string, integer, double, pattern, oneof, block
@@ -25,7 +25,7 @@ struct CommandArgument: Equatable {
 
     var name: String
     var kind = Kind.string
-    /// The word that stands for itself, before the argument or as all of it.
+    /// The literal keyword that precedes the argument, or that is the whole argument.
     var token: String?
     var isOptional = false
     var isMultiple = false
@@ -41,7 +41,7 @@ struct CommandArgument: Equatable {
         return sequence(&words).arguments
     }
 
-    /// Takes words up to the bracket that closes.
+    /// Parses and removes the words up to the closing bracket.
     private static func sequence(_ words: inout ArraySlice<Substring>)
         -> (arguments: [CommandArgument], isRepeated: Bool)
     {

@@ -8,7 +8,7 @@ struct CommandDefinition: Sendable {
     typealias Handler = @Sendable (ClientSession, ParsedCommand) -> Void
 
     enum Body {
-        /// A `DataCommand`.
+        /// A `DataCommand`, which reads or writes keys or fields.
         case store(StoreOperation)
         /// Evaluated by the leader of its shard.
         case program(ProgramCommand)
@@ -19,20 +19,20 @@ struct CommandDefinition: Sendable {
     /// What happens to the command between MULTI and EXEC.
     enum AfterMulti {
         case queue, run
-        /// It fails with this message, without aborting the transaction.
+        /// The command fails with this message, without aborting the transaction.
         case reject(String)
     }
 
     let spec: CommandSpec
     let body: Body
     var traits: CommandTraits
-    /// For the slow log.
+    /// The name that the slow log shows, which for an alias is that of the original command.
     let canonicalName: String
     private(set) var reply = ReplyFormat.ok
     private(set) var afterMulti = AfterMulti.queue
     private(set) var usageError: DatabaseError?
     private(set) var variants: [DataCommand.Variant] = []
-    /// Where the table has put `variants`.
+    /// The raw command IDs that `CommandTable` has assigned to `variants`.
     var variantIDs: Range<UInt16> = 0..<0
 
     init(_ command: DataCommand) {

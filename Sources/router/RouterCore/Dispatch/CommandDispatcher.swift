@@ -95,7 +95,8 @@ final class CommandDispatcher {
         }
     }
 
-    /// False for a hash of database 0 unless it joins a program, so that `HashExecutor` looks for its table only once.
+    /// Whether the command runs as a program. For a hash of database 0 that joins no queued program this is false, and
+    /// `HashExecutor` decides, so that the table is looked up only once.
     @inline(__always)
     private func isEvaluated(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if evaluation.isRequired(id) { return true }
@@ -129,7 +130,7 @@ final class CommandDispatcher {
         return id.isAdaptable && id.hasOneKey(command)
     }
 
-    /// The leader checks the keys of the commands that it evaluates.
+    /// Whether a key is reserved for pages or scripts. False for programs, whose keys the leader checks.
     private func namesReservedKey(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.traits.handler != .program,
             let positions = id.definition.spec.keyPositions(in: command.count)
@@ -137,7 +138,7 @@ final class CommandDispatcher {
         return positions.contains { ReservedKey.isReserved(command[$0]) }
     }
 
-    /// Executors throw only before they open a slot.
+    /// Passes the operation to the executor for its target. Executors throw only before they open a slot.
     private func perform(_ operation: StoreOperation, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {

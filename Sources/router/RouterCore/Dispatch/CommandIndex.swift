@@ -3,7 +3,7 @@
 import KVBase
 import RedisCommands
 
-/// Open addressing with linear probing. Clients cannot insert, so probe sequences stay short.
+/// A hash table of command names, with linear probing. Clients cannot insert, so probe sequences stay short.
 struct CommandIndex: Sendable {
     static let nameBytesMax = 24
     private static let bucketBits = 10
@@ -13,7 +13,7 @@ struct CommandIndex: Sendable {
     private struct Key: Equatable {
         private var low: UInt64 = 0
         private var high: UInt128 = 0
-        /// Distinguishes leading zero bytes.
+        /// The length of the name, which distinguishes names that differ in leading zero bytes.
         private let count: Int
 
         init(_ name: UnsafeRawBufferPointer) {
@@ -24,7 +24,7 @@ struct CommandIndex: Sendable {
             }
         }
 
-        /// Fibonacci hashing.
+        /// The first bucket to probe, by Fibonacci hashing.
         var bucket: Int { Int((low &* 0x9E37_79B9_7F4A_7C15) >> (64 - CommandIndex.bucketBits)) }
     }
 

@@ -6,7 +6,7 @@ import RedisCommands
 
 /// An index into the command table. Reply slots store it as their `kind`.
 struct CommandID: Equatable {
-    /// For slots that no node responds to.
+    /// The ID of a reply slot that no node responds to.
     static let other = CommandID(rawValue: 0)
     /// Reads the record of a name that is not in the cluster map.
     static let nameLookup = CommandID(rawValue: 1)
@@ -16,17 +16,17 @@ struct CommandID: Equatable {
 
     let rawValue: UInt16
 
-    /// Read in place: a copy would retain each string and closure on every request.
+    /// The definition, read in place: a copy would retain each string and closure on every request.
     var definition: CommandDefinition {
         unsafeAddress { UnsafePointer(CommandTable.definitions.baseAddress! + Int(rawValue)) }
     }
     var traits: CommandTraits { definition.traits }
-    /// A copy. The hot path uses `definition.spec`.
+    /// A copy of the specification. Per-request code uses `definition.spec`, which copies nothing.
     var spec: CommandSpec { definition.spec }
 }
 
 enum CommandTable {
-    /// In the order of the constants in `CommandID`. Clients cannot name them.
+    /// The internal commands, which clients cannot name, in the order of the constants in `CommandID`.
     private static let unlisted = [
         placeholder(CommandTraits()),
         placeholder(CommandTraits(handler: .nameLookup, typeRules: (.accept, .accept))),
@@ -43,7 +43,7 @@ enum CommandTable {
         topologyCommands, pubSubCommands, programCommands,
     ].flatMap { $0 }
 
-    /// Immutable and never freed, so reading it counts no references.
+    /// All definitions by ID. The buffer is immutable and never freed, so reading it needs no reference counting.
     fileprivate nonisolated(unsafe) static let definitions:
         UnsafeMutableBufferPointer<CommandDefinition> = {
             var all = unlisted + listed
@@ -58,16 +58,16 @@ enum CommandTable {
         }()
 
     static let ids = listed.indices.map { CommandID(rawValue: UInt16(unlisted.count + $0)) }
-    /// Including those that clients cannot name.
+    /// The number of command IDs, including those of internal commands.
     static var idCount: Int { definitions.count }
     static let specs = listed.map(\.spec)
-    /// Without subcommands.
+    /// The top-level commands, without subcommands.
     static let commands = specs.filter { !$0.isSubcommand }
 
     private static let commandIndex = CommandIndex(ids.filter { !$0.spec.isSubcommand })
     private static let subcommandIndex = CommandIndex(ids.filter { $0.spec.isSubcommand })
 
-    /// By the name of their command.
+    /// The subcommands, by the name of their parent command.
     private static let subcommands = Dictionary(grouping: specs.filter(\.isSubcommand)) {
         String($0.name.prefix { $0 != "|" })
     }

@@ -13,26 +13,26 @@ struct CommandTraits: Sendable {
     enum TypeRule {
         case accept, treatAsMissing
         case reject
-        /// The error advises dropping the table.
+        /// Like `reject`, with an error that advises dropping the table.
         case rejectTable
     }
 
     var operationClass = OperationClass.other
     var handler = Handler.collector
-    /// Subject to quotas.
+    /// The command reads or writes records, and so is subject to quotas.
     var usesRecords = false
-    /// Nil unless the command reads the records of keys.
+    /// How the command treats a key that is a hash or a table; nil unless it reads the records of keys.
     var typeRules: (inlineHash: TypeRule, table: TypeRule)?
     var target = DataCommand.Target.keys
     var payload = Payload.nothing
-    /// Nil unless it is a get.
+    /// The part of a record that the command reads; nil unless it is a get.
     var projection: Projection?
-    /// Its responses count against the limits on buffered replies.
+    /// The command's responses count against the limits on buffered replies.
     var returnsValues = false
-    /// Its reply needs more state than a slot has.
+    /// The command's reply needs more state than a slot holds, so `ReplyCollector` stores it.
     var needsCollection = false
     var createsHash = false
-    /// A barrier on a table, but a single operation on an inline hash.
+    /// The command scans a hash, which is a barrier on a table but a single operation on an inline hash.
     var scansHash = false
     /// Takes any number of keys, which `MultiKeyExecutor` may send as one operation.
     var isMultiKey = false

@@ -58,7 +58,7 @@ final class InlineHashExecutor {
         try read(nil, isQuorum: isQuorum, command, id)
     }
 
-    /// `positions`: nil for all fields.
+    /// Reads the fields whose names are at `positions`, or all fields if that is nil.
     private func read(
         _ positions: Range<Int>?, isQuorum: Bool, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {

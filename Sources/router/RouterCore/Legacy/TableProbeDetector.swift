@@ -4,7 +4,7 @@
 /// for the large ones. It takes every reply but an error for a table, whereas programs written for release 0.3 need a
 /// description of such a hash. No single reply suits both, and kvctl does not identify itself.
 struct TableProbeDetector {
-    /// Set by SELECT 0. They are kept here so that each later command costs two integer comparisons, and no global's lookup.
+    /// The IDs of both commands, set by SELECT 0. Caching them saves each later command the lookup of two globals.
     private var ids: (encoding: CommandID, describe: CommandID)?
     /// Only KV.DESCRIBE has followed the last OBJECT ENCODING.
     private(set) var isProbing = false

@@ -21,7 +21,7 @@ final class ControllerRequests {
         (self.connection, self.pipeline) = (connection, pipeline)
     }
 
-    /// Includes the pauses between the requests of one command.
+    /// Whether a command waits for a controller, including the pauses between its requests.
     var isWaiting: Bool { isConfirmingFlush || slot.map(pipeline.replies.ring.isOpen) ?? false }
 
     /// Confirms the cluster map for a command that deletes data afterwards.
@@ -36,8 +36,8 @@ final class ControllerRequests {
         }
     }
 
-    /// `wanted`: on the table, or on all keys for a flush. `completion` runs in a later event, unless the destination's slot
-    /// is gone by then.
+    /// Sends a request that needs the permissions `wanted`, on its table or, for a flush, on all keys. `completion`
+    /// runs in a later event, unless the destination's slot is gone by then.
     func send(
         _ request: TableRequest, needing wanted: TablePermissions, for destination: Destination,
         _ completion: @escaping (DatabaseError?) -> Void

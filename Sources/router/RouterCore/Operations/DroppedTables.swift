@@ -7,7 +7,7 @@ import ShardCore
 /// The router may learn of the drop long after the name was reused. So a record is reported missing only if the name is
 /// still free. One lookup serves all operations on the table, since they began before it.
 final class DroppedTables {
-    /// A retried write recreates the table, and a retried read finds what has the name now.
+    /// The error is retryable: a write then recreates the table, and a read finds whatever has the name now.
     static let tryAgain = DatabaseError(
         .overloaded, "the table was dropped; nothing applied")
 
@@ -37,7 +37,7 @@ final class DroppedTables {
         reportMissingIfNameIsFree(destination)
     }
 
-    /// Precondition: the table of the slot's last operation has left the map.
+    /// Responds "missing" if the table's name is unused, and otherwise fails. Precondition: the table has left the map.
     func reportMissingIfNameIsFree(_ destination: Destination, continuingScan: (() -> Void)? = nil)
     {
         if let continuingScan { continueScan = continuingScan }
@@ -70,7 +70,7 @@ final class DroppedTables {
         }
     }
 
-    /// False unless the response is that of a lookup.
+    /// Handles the response to the lookup of a name. Returns false for any other response.
     func receiveLookup(_ destination: Destination, _ response: OperationResponse) -> Bool {
         guard !isEmpty, let table = table(lookedUpBy: destination) else { return false }
         let isMissing = !response.isFound && !mayHaveFreedName(after: destination.slot)
@@ -78,7 +78,7 @@ final class DroppedTables {
         return true
     }
 
-    /// Later commands have run meanwhile, and an earlier one must not see their effects.
+    /// Whether a later command may have deleted the name, which the command in `slot` must not observe.
     private func mayHaveFreedName(after slot: UInt32) -> Bool {
         let names = router.core.map.table(of: keyspace.database)
         return (Int(slot &- pipeline.replies.ring.head) + 1..<pipeline.replies.ring.count).contains

@@ -6,7 +6,7 @@ import ShardCore
 import ValueCore
 import WireProtocol
 
-/// What a node answered to one operation. Valid as long as the frame it lies in.
+/// A node's response to one operation. The payload is valid only as long as the frame that contains it.
 struct OperationResponse {
     var error: ErrorCode?
     var flags: ResponseFlags
@@ -29,7 +29,7 @@ struct OperationResponse {
             payload: response.payload)
     }
 
-    /// There is no record.
+    /// The response for a missing record.
     static var nothing: OperationResponse {
         OperationResponse(
             error: nil, flags: [], sequencer: .zero,
@@ -45,8 +45,7 @@ struct OperationResponse {
     /// The replicas that have a successful write.
     var holders: WriteAcks { flags.holders }
 
-    /// How old the state may be that a read was answered with, and the value. A leader's answer does not say it: when
-    /// the command came, nothing newer had been acknowledged.
+    /// The value of a stale read, and how outdated it may be. A leader's response has no age, and counts as current.
     var agedValue: (age: Nanoseconds, value: UnsafeRawBufferPointer) {
         guard flags.contains(.aged), payload.count >= 8 else { return (.zero, payload) }
         return (
@@ -60,12 +59,12 @@ struct OperationResponse {
         isFound && payload.first.map { $0 & StoredValue.kindBits != 0 } ?? false
     }
 
-    /// The table that claims the name of which `look` read the record, or that stood in the way of an update.
+    /// The table whose claim on the key was read by a `look`, or made an update fail.
     var claimant: TableID? {
         error == .isTable ? databaseError?.table : isOfOtherType ? try? storedValue()?.table() : nil
     }
 
-    /// What a `look` found.
+    /// Decodes the record that a `look` has read; nil if there is none.
     func storedValue() throws(DatabaseError) -> StoredValue? {
         guard isFound else { return nil }
         var reader = ByteReader(payload)
@@ -73,14 +72,13 @@ struct OperationResponse {
             flags: try reader.readUInt8(), try reader.readRaw(reader.remaining))
     }
 
-    /// Throws `.wrongKind` for a string.
+    /// Decodes the inline hash that a `look` has read. Throws `.wrongKind` for a string.
     func hashFields() throws(DatabaseError) -> InlineFields {
         // The node has left out the fields that have expired by its clock.
         try InlineFields(of: storedValue(), at: Timestamp(milliseconds: 0))
     }
 
-    /// What an update did to an inline hash and to each of the fields that it named, with the
-    /// values that it answers.
+    /// Decodes the result of updating an inline hash, and the result and returned value for each named field.
     func fieldResponses() throws(DatabaseError) -> (
         hash: ValueResponse, fields: [(answer: ValueResponse, value: UnsafeRawBufferPointer?)]
     ) {
@@ -92,7 +90,7 @@ struct OperationResponse {
         return (hash, fields)
     }
 
-    /// What an update did to its record, and the value that it answers.
+    /// Decodes the result of updating a record, and the value that the update returns.
     func updateResponse() throws(DatabaseError) -> (
         answer: ValueResponse, value: UnsafeRawBufferPointer?
     ) {

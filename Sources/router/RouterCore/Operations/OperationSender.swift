@@ -81,7 +81,7 @@ final class OperationSender {
         }
     }
 
-    /// Reads the record of a key. Without a table of names, the map stands in for it.
+    /// Reads the record of a key. If the database has no table yet, the cluster map supplies the response.
     func look(
         at name: UnsafeRawBufferPointer, _ projection: Projection, _ destination: Destination,
         flags: OperationFlags = []

@@ -45,7 +45,7 @@ final class ReplyCollector {
     private let pipeline: Pipeline
     private let droppedTables: DroppedTables
 
-    /// The keys are slots.
+    /// The incomplete replies, by slot.
     @exclusivity(unchecked) private var partial: [UInt32: PartialReply] = [:]
     @exclusivity(unchecked) private var byteCount = 0 {
         didSet { pipeline.collectedBytes += byteCount - oldValue }

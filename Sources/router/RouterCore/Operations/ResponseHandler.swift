@@ -103,7 +103,7 @@ final class ResponseHandler: PipelineDelegate {
         if replay.isPending { pipeline.markResumable() }
     }
 
-    /// Takes an error of the router itself as the response.
+    /// Handles an error of the router itself as if a node had responded with it.
     func receive(_ destination: Destination, _ error: DatabaseError) {
         if error.code == .tableNotFound, pipeline.isWaiting(for: destination),
             executors.existing.programs?.isWaiting(for: destination) != true,

@@ -134,8 +134,8 @@ final class TableWaiter {
         }
     }
 
-    /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
-    /// may have it.
+    /// Restarts EXEC once the map may have `table`. The transaction had no effect, since one of its hashes is becoming
+    /// that table.
     func awaitTableOfHash(_ table: TableID) {
         router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, pipeline.mode == .working, transaction.isOpen else { return }
@@ -157,7 +157,7 @@ final class TableWaiter {
         pipeline.reply(.needsFormatVersion2)
     }
 
-    /// Executes the command again when the map is at least as new as now.
+    /// Runs the command again once a controller has confirmed that the router's map is current.
     func confirmMap(_ command: ParsedCommand, deletesData: Bool = false) {
         // Where there is a table of names, a name that is too long is refused when it is sent.
         do throws(DatabaseError) {
@@ -171,7 +171,7 @@ final class TableWaiter {
         confirmMap(deletesData: deletesData)
     }
 
-    /// `claimant`: the table that has the name, if that is known.
+    /// Asks a controller for the current map. `claimant` is the table that has the command's name, if that is known.
     private func confirmMap(claimant: TableID = .none, deletesData: Bool = false) {
         let confirmed: (DatabaseError?) -> Void = { [weak self] error in
             guard let self, pipeline.mode == .waitingForTable else { return }

@@ -3,12 +3,12 @@
 import KVBase
 import LeaderCommands
 
-/// Attempts alternate with waits. A wait takes nothing, so a client that leaves meanwhile costs no element, and a timeout
-/// is reported only while no attempt is in flight.
+/// The state of a blocking command, whose attempts alternate with waits at the leader. A wait removes no element, so
+/// none is lost if the client leaves. A timeout is reported only while no attempt is in flight.
 struct BlockedCommand {
     let slot: UInt32
     let deadline: Instant
-    /// Set once an attempt has found nothing.
+    /// The reply for a timeout; nil until an attempt has found nothing.
     private(set) var timeoutReply: Bytes?
     /// The next or current program is a wait.
     private(set) var isWaiting = false
@@ -29,7 +29,7 @@ struct BlockedCommand {
 
     mutating func wake() { isWaiting = false }
 
-    /// Nil if an attempt is due. Precondition: the deadline has not passed.
+    /// Returns the next wait, or nil if an attempt is due. Precondition: the deadline has not passed.
     func wait(now: Instant, requestDeadline: Nanoseconds) -> Program.Blocking? {
         guard isWaiting else { return nil }
         return Program.Blocking(

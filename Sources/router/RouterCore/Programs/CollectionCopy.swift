@@ -6,14 +6,14 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Continues the session's deferred barrier, which starts over if a shard changes meanwhile.
+/// Copies a collection to another database. It continues the deferred COPY, which starts over if a shard changes.
 struct CollectionCopy {
     private let source: Bytes
     private let destination: Bytes
     private let request: CopyRequest
     private let slot: UInt32
     private let pipeline: Pipeline
-    /// It stores this copy while a step runs.
+    /// Unowned, because the program's completion retains this copy while a step runs.
     private unowned let standalone: StandaloneProgram
 
     /// Precondition: the request names a database.

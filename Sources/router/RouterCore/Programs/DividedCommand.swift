@@ -6,7 +6,7 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Call `next`, run the commands that it returns atomically, and pass their RESP2 replies to `receive`.
+/// A hash command in parts. Call `next`, run its commands atomically, and pass their RESP2 replies to `receive`.
 struct DividedCommand {
     enum Step {
         case send([[Bytes]])
@@ -36,7 +36,7 @@ struct DividedCommand {
     private var limit = Limits.listPageMax
     /// The entries of the reply so far.
     private var body: RESPWriter
-    /// Entries, or the sum of the writes' replies.
+    /// The number of entries in the reply so far, or the sum of the counts that the writes have returned.
     private var count = 0
     private var contentBytes = 0
     private var identity: RESPReply?
@@ -46,7 +46,7 @@ struct DividedCommand {
         if case .sample(let sample, _) = kind { sample.bufferedBytes } else { body.count }
     }
 
-    /// Nil if the command has no parts.
+    /// Fails if the command cannot be divided.
     init?(_ command: ParsedCommand, _ id: CommandID, version: RESPVersion, router: Router)
         throws(DatabaseError)
     {
@@ -92,7 +92,7 @@ struct DividedCommand {
         kind = .fields(list, id.definition.reply, isRead: !id.spec.isWrite)
     }
 
-    /// The last part has exceeded a limit. False if it cannot be smaller.
+    /// Makes the parts smaller after one has exceeded a limit. Returns false if they cannot be smaller.
     mutating func shrinkParts() -> Bool {
         guard case .fields(var list, let format, let isRead) = kind, list.shrinkParts() else {
             return false
@@ -211,7 +211,7 @@ struct DividedCommand {
         count += elements.count
     }
 
-    /// `start` applies while there is no cursor.
+    /// Returns the KV.LIST command for the next page, which begins at `start` unless there is a cursor.
     private func list(from start: Bytes) -> [Bytes] {
         let position = cursor.map { [Bytes("CURSOR".utf8), $0] } ?? [Bytes("FROM".utf8), start]
         return [Bytes("KV.LIST".utf8), key, Bytes("LIMIT".utf8), Bytes("\(limit)".utf8)] + position

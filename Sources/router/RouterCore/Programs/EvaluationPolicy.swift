@@ -12,7 +12,7 @@ final class EvaluationPolicy {
     enum Need {
         case required
         case hashes
-        /// It has `KV.` commands, which create tables and convert inline hashes unless it meets a paged one.
+        /// The transaction has `KV.` commands. Unless it uses a paged hash it is planned, so that they can create tables.
         case records
     }
 
@@ -28,7 +28,7 @@ final class EvaluationPolicy {
 
     // MARK: Hashes
 
-    /// The operator wants large hashes as tables.
+    /// Whether `hashes.convert` applies to the selected database.
     var convertsHashes: Bool { keyspace.database.hasTables && isConversionEnabled }
 
     private var isConversionEnabled: Bool {
@@ -73,7 +73,7 @@ final class EvaluationPolicy {
             && largeHashes(in: keyspace.database) != .inline
     }
 
-    /// Otherwise a large hash gets pages with the next write that the leader evaluates.
+    /// Whether a large hash becomes a table. Otherwise it gets pages with the next write that the leader evaluates.
     var convertsByGrowth: Bool { hasImplicitTables && !hasPages }
 
     /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
@@ -107,7 +107,7 @@ final class EvaluationPolicy {
 
     // MARK: Transactions
 
-    /// Nil if the transaction is to be planned.
+    /// Returns why the leader must evaluate the transaction's commands; nil if the router plans them instead.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
         let allowsHashes = evaluatesHashes && transaction.evaluationFailure == nil
@@ -123,7 +123,7 @@ final class EvaluationPolicy {
         return need == .records && !hasPages ? nil : need
     }
 
-    /// Nil if EXEC can be evaluated when it runs again.
+    /// Handles a plan that failed on a paged hash. Returns the error for EXEC, or nil if it can run again as a program.
     func planDidMeetPagedHash() -> DatabaseError? {
         if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
         // The hash may have got its pages since the leader was asked, or since the map was read.

@@ -11,10 +11,10 @@ struct FieldList {
     private let head: [Bytes]
     /// The fields follow their count, as in `FIELDS 2 a b`.
     private let isCounted: Bool
-    /// The arguments of one field.
+    /// The number of arguments per field: 2 if each has a value, and otherwise 1.
     private let stride: Int
     private var unsent: ArraySlice<Bytes>
-    /// Each field may change a page in both trees, and its branch.
+    /// The most fields in one part. Each field may change a page in both trees, and its branch.
     private var partFieldsMax = 500
 
     /// `positions`: the last arguments of the command. They follow either the key or a count.
@@ -57,7 +57,7 @@ struct FieldList {
         }
     }
 
-    /// The arguments of the next part.
+    /// The number of arguments in the next part.
     private var partCount: Int {
         var (count, bytes) = (0, 0)
         while count < min(unsent.count, stride * partFieldsMax), bytes < Self.partBytesMax {

@@ -11,7 +11,7 @@ struct FieldSample {
     private var generator: SeededRandom
     private var sample: RecordSample
     private var candidates: [ListedRecord] = []
-    /// Includes the values that were dropped.
+    /// The size of all listed fields, including values that were not retained.
     private var listedBytes = 0
     private(set) var bufferedBytes = 0
 

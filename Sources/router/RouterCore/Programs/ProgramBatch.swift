@@ -6,10 +6,10 @@ struct ProgramBatch {
     /// Further commands of a pipeline wait for the next program.
     static let pipelineBytesMax = 256 << 10
 
-    /// In RESP.
+    /// The commands, encoded in RESP.
     private(set) var commands: Bytes = []
     private(set) var count = 0
-    /// It must pass through the log.
+    /// The program writes or reads at a quorum, so it must pass through the log.
     private(set) var isLogged = false
     private(set) var hasScript = false
     private(set) var needsAllReplicas = false

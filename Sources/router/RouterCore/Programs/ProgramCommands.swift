@@ -43,7 +43,7 @@ extension CommandID {
         return traits.target == .fields || traits.target == .keys && traits.handler != .scan
     }
 
-    /// It names one key, in argument 1.
+    /// Whether the command names exactly one key, in argument 1.
     func hasOneKey(_ command: ParsedCommand) -> Bool {
         definition.spec.keyPosition == 1
             && (definition.spec.lastKeyPosition == nil || command.count == 2)

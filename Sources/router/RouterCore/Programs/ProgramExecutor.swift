@@ -87,7 +87,7 @@ final class ProgramExecutor {
 
     func isBlocked(_ slot: UInt32) -> Bool { blocked?.slot == slot }
 
-    /// For when all slots are dropped.
+    /// Forgets the queued commands. Call when all slots are dropped.
     func reset() {
         (queue, sentCount, blocked, divided, revision) = ([], nil, nil, nil, .none)
     }
@@ -103,7 +103,7 @@ final class ProgramExecutor {
         return !isEvaluated(id) && !passes(command, id)
     }
 
-    /// No program uses a table, unless the map was stale when one of its commands was queued.
+    /// Whether the command may run beside the queue: it is on a table, which no queued command can name unless the map changed.
     private func passes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         id.traits.target != .keys && !id.definition.spec.isBarrier && keyspace.isTable(command[1])
             && revision == router.core.map.revision
@@ -282,7 +282,7 @@ final class ProgramExecutor {
             && !(id.spec.isWrite && programSender.convertsHashes)
     }
 
-    /// The first command has had no effect. It fails with `error` unless it has parts.
+    /// Continues the first command in smaller parts, or fails it with `error`. Precondition: its last attempt had no effect.
     private func divideFirst(after error: DatabaseError) {
         let first = queue.first!
         if let didShrink = divided?.shrinkParts() {
@@ -416,7 +416,7 @@ final class ProgramExecutor {
         pipeline.markResumable()
     }
 
-    /// Nothing of the program has taken effect.
+    /// Sends the program again, or fails it with `error` if its time is up. Precondition: it had no effect.
     private func retry(_ destination: Destination, after error: DatabaseError) {
         if isAbandoned(destination.slot) {
             // With a reply for its timeout, `send` answers it.
@@ -428,7 +428,7 @@ final class ProgramExecutor {
         pipeline.markResumable()
     }
 
-    /// The first command of the queue has met the name of a table.
+    /// Finds out whether `table`, whose claim has stopped the first command, still exists.
     private func resolveClaim(of table: TableID) {
         guard let slot = nextSlot else {
             sentCount = nil
@@ -445,7 +445,7 @@ final class ProgramExecutor {
         }
     }
 
-    /// `send` runs the first command on its table, once the map has that.
+    /// Retries after a delay, so that `send` runs the first command on its table once the map has that.
     private func awaitTable(_ destination: Destination) {
         guard queue.first!.acceptsTable else { return fail(ProgramSender.usesTable) }
         let delay = namesTable ? .zero : CommandReplay.tablePollInterval
@@ -492,7 +492,7 @@ final class ProgramExecutor {
     /// A blocking command whose client may be gone. It gets one attempt, for a client that has only closed its own side.
     private func isAbandoned(_ slot: UInt32) -> Bool { !mayBlock && isBlocked(slot) }
 
-    /// The program comes back if it has to wait for a leader or for a move, instead of running when that is over.
+    /// Makes the program fail instead of being retried, if it is waiting for a leader or for a move.
     private func recallProgram() {
         router.core.recallPlanned(of: pipeline.client) { $0.part == ProgramSender.part }
     }

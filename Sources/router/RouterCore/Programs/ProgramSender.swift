@@ -57,7 +57,7 @@ final class ProgramSender {
     /// Whether the results of programs ask this router to convert large hashes to tables.
     var convertsHashes: Bool { evaluation.convertsInPrograms }
 
-    /// Commands without a key go where the scripts are stored.
+    /// Returns the route of a key. Commands without a key go to the shard that stores the scripts.
     func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
     }
@@ -70,7 +70,7 @@ final class ProgramSender {
         return program
     }
 
-    /// `database`: nil for the selected one.
+    /// Encodes a program for `database`, or for the selected database if that is nil.
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
         -> Bytes
     {
@@ -100,7 +100,7 @@ final class ProgramSender {
 
     // MARK: Claims
 
-    /// `completion` is not called once the destination's slot is gone.
+    /// Finds out whether a claiming table still exists. `completion` is not called once the destination's slot is gone.
     func resolveClaim(
         of table: TableID, for destination: Destination,
         _ completion: @escaping (Claim) -> Void
@@ -123,7 +123,7 @@ final class ProgramSender {
         }
     }
 
-    /// `body` is not called once the destination's slot is gone.
+    /// Runs `body` after the delay, unless the destination's slot is gone by then.
     func schedule(
         after delay: Nanoseconds, for destination: Destination,
         _ body: @escaping () -> Void
@@ -135,7 +135,7 @@ final class ProgramSender {
         }
     }
 
-    /// Call when a program has ended for good.
+    /// Stops ignoring the claim of a dropped table. Call when a program will not be sent again.
     func forgetClaim() { droppedTable = .none }
 
     // MARK: Replies
@@ -160,7 +160,7 @@ final class ProgramSender {
         }
     }
 
-    /// `chargedSlot` is the slot of the command that was charged with the bytes of the whole program.
+    /// Sends a command's reply. `chargedSlot` is that of the command that was charged with the bytes of the whole program.
     func finish(_ command: QueuedCommand, with reply: Bytes, chargedSlot: UInt32?) {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
         let uncharged = (command.slot == chargedSlot ? 1 : 0)..<1 + command.additionalKeyCount

@@ -8,20 +8,20 @@ import ShardCore
 
 struct QueuedCommand {
     var slot: UInt32 = 0
-    /// Determines the shard; nil if the command has none.
+    /// The key that determines the shard; nil if the command has none.
     let key: Bytes?
     /// The keys after the first, each of which counts as a request. A script counts once.
     let additionalKeyCount: Int
     let isWrite: Bool
     let isScript: Bool
-    /// It has only `key`, and works on a table of that name too.
+    /// The command names only `key`, and also works on a table of that name.
     private(set) var acceptsTable = false
-    /// It must pass through the log, even if it only reads.
+    /// The command must pass through the log, even if it only reads.
     private(set) var needsQuorum = false
     private(set) var needsAllReplicas = false
-    /// The router itself asks for the script with this digest.
+    /// Set if this is the router's own request for the source of the script with this digest.
     let lookup: Bytes?
-    /// For EVAL and EVALSHA, in hexadecimal.
+    /// The digest of the script in hexadecimal, for EVAL and EVALSHA.
     var scriptDigest: Bytes?
     /// Set if its user has lost a permission for it since it was queued.
     var denial: Denial?

@@ -38,7 +38,7 @@ final class ScriptResolver {
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
 
-    /// Lookups for the deferred command, which may be an EXEC with several. Nil: the script is not stored.
+    /// The sources that were looked up for the deferred command, by digest. A nil value means that the script is not stored.
     @exclusivity(unchecked) private var found: [Bytes: Bytes?] = [:]
 
     init(
@@ -53,7 +53,7 @@ final class ScriptResolver {
     /// Call when a command has run without being deferred.
     func forgetLookups() { if !found.isEmpty { found = [:] } }
 
-    /// False if the command was answered or deferred. `enqueue` sends a lookup of a stored script to its leader.
+    /// Adds a script's source to the command. Returns false if it was answered or deferred. `enqueue` sends a lookup.
     func prepare(
         _ queued: inout QueuedCommand, _ command: ParsedCommand, _ id: CommandID,
         enqueue: (QueuedCommand) -> Void
@@ -125,7 +125,7 @@ final class ScriptResolver {
         enqueue(queued)
     }
 
-    /// `reply`: a bulk string, nil or an error.
+    /// Handles the reply to a lookup, which is a bulk string, a null or an error.
     func didLookUp(_ digest: Bytes, _ reply: Bytes, _ slot: UInt32) {
         let source = try? RESPReply(parsing: reply).bytes
         if let source { router.scriptCache.insert(source, for: digest) }

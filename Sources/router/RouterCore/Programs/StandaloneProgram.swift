@@ -12,11 +12,11 @@ final class StandaloneProgram {
     typealias Completion = (Result<Bytes, DatabaseError>) -> Void
 
     struct Request {
-        /// Argument 1 is its key.
+        /// The command's arguments, of which argument 1 is its key.
         var command: [Bytes]
         var database: DatabaseID
         var isWrite: Bool
-        /// It fails with `refused`, and has no effect, unless the key is a hash with pages.
+        /// The program fails with `refused`, and has no effect, unless the key is a hash with pages.
         var requiresPagedHash = false
     }
 
@@ -36,7 +36,7 @@ final class StandaloneProgram {
         destination.part == ProgramSender.part && running != nil
     }
 
-    /// For when all slots are dropped.
+    /// Forgets the running program. Call when all slots are dropped.
     func reset() { running = nil }
 
     func run(_ request: Request, slot: UInt32, _ completion: @escaping Completion) {

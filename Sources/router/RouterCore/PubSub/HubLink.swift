@@ -4,9 +4,9 @@ import KVBase
 import PubSubCore
 import ShardCore
 
-/// Only one batch is in flight, so a refused request can be sent again without being overtaken.
+/// Sends requests to the pub/sub hub. Only one batch is in flight, so a refused request can be resent in order.
 final class HubLink {
-    /// After a refusal, and between attempts to create `_keys`.
+    /// The pause after the hub has refused a batch, and between attempts to create `_keys`.
     static let retryDelay = Nanoseconds.milliseconds(20)
     /// How long publications wait for subscribers to reconnect to a new hub.
     static let resubscribeTime = Nanoseconds.milliseconds(200)
@@ -35,7 +35,7 @@ final class HubLink {
     private var serial: UInt64 = 0
     /// The last known hub. It stays during an election, until the map names another.
     private var address: Address?
-    /// Clients that may have subscriptions at that hub, and those whose departure it has yet to be told.
+    /// The clients that may have subscriptions at the hub, and those whose departure has yet to be sent to it.
     private var registered: Set<UInt32> = []
     private var departures: [UInt32] = []
     private var retryAt = Instant.origin
@@ -211,7 +211,7 @@ final class HubLink {
         if hasFinished { queue.putBack(flight.take()!.calls) } else { abandonFlight() }
     }
 
-    /// Messages may be missed from here on, so all subscriptions end. The node may still have them, and is told.
+    /// Ends all subscriptions, since messages may be missed from now on. The former hub is asked to drop them too.
     private func loseHub() {
         departures += registered.sorted()
         registered = []
@@ -224,7 +224,7 @@ final class HubLink {
         router.subscribers.closeAll()
     }
 
-    /// The batch gets no response. Its publications may have been delivered, so they are never sent again.
+    /// Gives up the batch in flight. Its publications may have been delivered, so they are never sent again.
     private func abandonFlight() {
         guard let calls = flight.take()?.calls else { return }
         queue.putBack(calls.filter { !$0.isPublication })

@@ -5,12 +5,12 @@ import PubSubCore
 
 /// A request to the hub, from its submission to its result.
 final class HubCall {
-    /// About the memory of a call without its names and message.
+    /// The approximate memory of a call, without its names and message.
     private static let overheadBytes = 512
 
     let request: HubRequest
     let submitted: Instant
-    /// It fails if it is still unsent by then.
+    /// The call fails if it is still unsent at this time.
     let deadline: Instant
     let weight: Int
     let completion: (HubResult) -> Void
@@ -36,11 +36,11 @@ final class HubCall {
         }
     }
 
-    /// Its client has left, and another one may have that number. A message is published all the same.
+    /// Whether the call must be dropped because its client has left. A message is published all the same.
     var isObsolete: Bool { !isPublication && (pipeline?.isClosed ?? true) }
 }
 
-/// Publications keep their order. Other requests may overtake them, because those run alone on their connection.
+/// The unsent requests to the hub. Publications keep their order. Other requests may overtake them, since those run alone.
 struct HubQueue {
     static let weightMax = 64 << 20
     /// The weight of each kind in a batch, which may exceed it by one request. It also bounds their number.
@@ -66,7 +66,7 @@ struct HubQueue {
         return true
     }
 
-    /// Returns calls of the last batch that had no effect.
+    /// Queues calls of the last batch again, because they had no effect.
     mutating func putBack(_ calls: [HubCall]) {
         weight += calls.reduce(0) { $0 + $1.weight }
         publications.insert(contentsOf: calls.filter(\.isPublication), at: 0)

@@ -17,7 +17,7 @@ final class PubSubExecutor {
     private let pipeline: Pipeline
     private let pushes: PushWriter
 
-    /// This is what the client was last told. It outlasts the loss of the hub, until the connection closes.
+    /// Whether the client was last informed that it has subscriptions. The loss of the hub does not reset this.
     @exclusivity(unchecked) private(set) var isSubscribed = false
 
     init(
@@ -34,7 +34,7 @@ final class PubSubExecutor {
     /// RESP2 cannot tell messages from replies, so it allows only commands whose replies look like messages.
     var isRestricted: Bool { isSubscribed && pipeline.version == .two }
 
-    /// Call if `isRestricted`. False after an error reply.
+    /// Whether a subscribed RESP2 client may run the command. If not, this replies with an error.
     func admits(_ id: CommandID) -> Bool {
         let name = id.definition.spec.name
         if Self.allowedWhileSubscribed.contains(name) { return true }

@@ -7,7 +7,7 @@ import RESP
 /// A push has no reply slot. It is written at once, unless that could put it inside a reply.
 final class PushWriter {
     struct Message {
-        /// More than its RESP framing, and about the memory that it takes while held.
+        /// A bound on the RESP framing of a message, and the approximate memory overhead of holding one.
         private static let overheadBytes = 64
 
         let publication: Publication
@@ -21,7 +21,7 @@ final class PushWriter {
     private let connection: Connection
     private let pipeline: Pipeline
 
-    /// Not encoded, because the command that they wait for may change the protocol version.
+    /// The messages that wait for a reply to end. They are not encoded, because that command may change the protocol version.
     @exclusivity(unchecked) private var held: [Message] = []
     @exclusivity(unchecked) private var heldWeight = 0
 
@@ -35,7 +35,7 @@ final class PushWriter {
         connection.transport.pendingWriteBytes + pipeline.replies.readyBytes + heldWeight
     }
 
-    /// Barriers such as EXEC and scans write their reply in parts. `ClientSession.resume` follows each of them.
+    /// Whether a reply may be partly written, as those of EXEC and scans are. `ClientSession.resume` follows each such command.
     private var mayBeInsideReply: Bool {
         !pipeline.replies.ring.isEmpty
             && (pipeline.mode != .open && pipeline.mode != .congested || pipeline.hasPartialReply)
@@ -66,7 +66,7 @@ final class PushWriter {
         _ = pipeline.replies.takeReady()
     }
 
-    /// `count`: the subscriptions that remain. Call only between replies.
+    /// Confirms a change that leaves `count` subscriptions. Call only between replies.
     func confirm(_ verb: String, _ name: Bytes?, count: Int) {
         write { writer in
             writer.push(count: 3)

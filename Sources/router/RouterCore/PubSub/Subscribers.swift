@@ -3,7 +3,7 @@
 import KVBase
 import PubSubCore
 
-/// Changes when the hub confirms a request, and so in the same order relative to messages as the hub's own index.
+/// The subscriptions of this router's clients. They change when the hub confirms a request, and so in the hub's order.
 final class Subscribers {
     /// Unread bytes above which a subscriber is disconnected.
     static let unreadBytesMax = 32 << 20
@@ -11,7 +11,7 @@ final class Subscribers {
     static let totalUnreadBytesMax = 512 << 20
 
     private unowned let router: Router
-    /// By client number. Every subscriber has a session.
+    /// The subscriptions by client number. Every subscriber has a session.
     private var index = SubscriptionIndex()
     /// The total of unread bytes when it was last measured, plus all messages since.
     private var unreadBound = 0
@@ -48,7 +48,7 @@ final class Subscribers {
         router.hub.depart(client)
     }
 
-    /// Closing is the only way to tell a Redis client that it may have missed messages.
+    /// Disconnects all subscribers, which is the only way to show a Redis client that it may have missed messages.
     func closeAll() {
         let closing = sessions
         index = SubscriptionIndex()
@@ -64,7 +64,7 @@ final class Subscribers {
         }
     }
 
-    /// For a shutdown, which must not wait for clients to read messages.
+    /// Disconnects the subscribers that have unread messages, for which a shutdown must not wait.
     func disconnectBacklogged() {
         for session in sessions
         where session.pipeline.replies.ring.isEmpty

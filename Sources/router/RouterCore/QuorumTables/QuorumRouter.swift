@@ -6,9 +6,9 @@ import KVBase
 import QuorumCore
 import ShardCore
 
-/// What a step leaves for the shell to do. The shell empties it after each step.
+/// The work that a call of `QuorumRouter` leaves to its owner, which must perform and remove it.
 struct QuorumEffects: Sendable {
-    /// In order.
+    /// The requests to send, in order.
     var requests: [(node: NodeID, request: QuorumRequest)] = []
     var endings: [Ending] = []
     /// The map is too old: ask the controller for what changed.
@@ -16,27 +16,27 @@ struct QuorumEffects: Sendable {
     /// Writes need this router's number: ask a controller for one, then call `setNumber`.
     var wantsNumber = false
 
-    /// What a client gets.
+    /// The result of an operation, for its client.
     struct Ending: Sendable {
         var destination: Destination
         var result: Result
         var submitted: Instant
         var table: TableID
-        /// Routed; empty for a list.
+        /// The routed key; empty for a list.
         var key: Bytes
     }
 
     enum Result: Sendable {
-        /// Nil: no value.
+        /// The record that a read found; nil if the key has no value.
         case found(QuorumRecord?)
-        /// `hadValue`: there was one before.
+        /// `hadValue` is whether the key had a value before the write.
         case written(Sequencer, hadValue: Bool)
-        /// The records up to the routed key `end`, behind which there may be more; nil: to the end of the range.
+        /// The records up to the routed key `end`, after which there may be more. Nil means the end of the range.
         case listed([RecordPage.Entry], end: Bytes?)
         case failed(DatabaseError)
     }
 
-    /// Nothing but requests is left.
+    /// Whether no effects other than requests remain.
     var isSettled: Bool { endings.isEmpty && !wantsMapRefresh && !wantsNumber }
 }
 
@@ -44,26 +44,25 @@ struct QuorumEffects: Sendable {
 public struct QuorumCounters: Sendable {
     public internal(set) var reads: UInt64 = 0
     public internal(set) var writes: UInt64 = 0
-    /// Pages of lists.
+    /// The pages that were requested for scans.
     public internal(set) var pages: UInt64 = 0
     /// Operations that ended with an error.
     public internal(set) var failed: UInt64 = 0
     public internal(set) var requests: UInt64 = 0
-    /// Requests for replicas that were out of reach.
+    /// The requests that were not sent, because their node was unreachable or overloaded.
     public internal(set) var unsent: UInt64 = 0
-    /// Writes that were given up after their answer, before all owners or a substitute had them. The owners find out when
-    /// they are compared.
+    /// Acknowledged writes that were abandoned before all owners or a hint replica had them. Anti-entropy repairs those.
     public internal(set) var unfinished: UInt64 = 0
 
     public init() {}
 }
 
-/// All operations of one event loop on quorum tables.
+/// Runs all operations of one router on quorum tables.
 ///
-/// Invariants: operations of one client for one key follow each other, or are joined in their order; a replica has the same
-/// request of an operation only once, for an open connection loses nothing.
+/// Invariants: the operations of one client on one key run one at a time, or are coalesced in order. A replica gets
+/// each request of an operation only once, since an open connection loses nothing.
 public struct QuorumRouter {
-    /// One client's operations for one key. Those that list have none.
+    /// Identifies the operations of one client on one key, which must run in order.
     struct Turn: Hashable {
         var client: UInt32
         var shard: ShardID
@@ -78,26 +77,26 @@ public struct QuorumRouter {
         let policy: QuorumPolicy
         let group: GroupID
         let shard: ShardID
-        /// Nil for a list.
+        /// The queue that the operation belongs to; nil for a list.
         let turn: Turn?
-        /// Nil when the client has its answer, or has left.
+        /// Nil once the client has its response, or has left.
         var destination: Destination?
         let submitted: Instant
         let deadline: Instant
         let byteCount: Int
-        /// Numbers of its requests that are not answered.
+        /// The numbers of the operation's outstanding requests.
         var asked: [UInt64] = []
-        /// What is answered with it, itself first; empty when it is alone.
+        /// The operations that are coalesced with this one, starting with itself; empty if it runs alone.
         var joined: [JoinedOperation] = []
-        /// It is answered with one before it.
+        /// The operation is coalesced into an earlier one.
         var isJoined = false
-        /// It has waited for an owner after the client got its response.
+        /// The operation has waited for an owner after the client got its response.
         var isLate = false
 
         var key: Bytes { turn?.key ?? [] }
     }
 
-    /// A request that is not answered.
+    /// An outstanding request to a replica.
     struct Message {
         var serial: UInt64
         var node: NodeID
@@ -120,16 +119,16 @@ public struct QuorumRouter {
                     }
             }
 
-            /// The node has changed nothing for it.
+            /// Whether the request changes nothing on the node.
             var isQuestion: Bool { self != .store && self != .put }
         }
     }
 
     struct Link {
         var isOpen = false
-        /// In the router's zone.
+        /// The node is in the router's zone.
         var isNear = false
-        /// Kept an operation waiting, and has answered nothing since.
+        /// The node has kept an operation waiting, and has not responded since.
         var isSilent = false
         /// The size of the requests that have no response yet.
         var pendingBytes = 0
@@ -137,44 +136,44 @@ public struct QuorumRouter {
 
     public private(set) var tuning: RouterTuning
     public private(set) var counters = QuorumCounters()
-    /// Bytes of all operations under way, and how many of them clients wait for.
+    /// The size of all running operations, and the number of those that clients wait for.
     public private(set) var pendingBytes = 0
     public private(set) var pendingOperations = 0
 
     private var clock = QuorumOperation.Clock(number: .none)
     private var hasNumber = false
-    /// By their serials, in whose order they are walked.
+    /// The running operations by serial. They are always visited in ascending order, so that runs are repeatable.
     private var running: [UInt64: Running] = [:]
     private var lastSerial: UInt64 = 0
-    /// Serials of those that wait for one of the same turn. There is an entry while one is under way.
+    /// For each key with a running operation, the serials of the client's operations that wait behind it.
     private var turns: [Turn: [UInt64]] = [:]
-    /// Serials of those whose turn it is now.
+    /// The serials of the operations that have reached the front of their queue.
     private var ready: [UInt64] = []
-    /// When to look at each operation again, in order of time.
+    /// The times at which each operation is checked for a timeout, in ascending order.
     private var looks: [(at: Instant, serial: UInt64)] = []
-    /// By their numbers, in whose order they are walked.
+    /// The outstanding requests by number. They are always visited in ascending order.
     private var messages: [UInt64: Message] = [:]
     private var lastNumber: UInt64 = 0
-    /// No message has a lower one.
+    /// No outstanding request has a lower number.
     private var firstNumber: UInt64 = 1
-    /// Did nothing for the last request that they were sent. For look-up only.
+    /// The replicas that rejected their last request. The set is never iterated.
     private var refusing: Set<ReplicaID> = []
-    /// Operations that each client waits for. For look-up only.
+    /// The number of operations that each client waits for. The dictionary is never iterated.
     private var waiting: [UInt32: Int] = [:]
     private var links: [NodeID: Link] = [:]
     private var zone = ""
 
     init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
 
-    /// Operations that are submitted from now on are tried for this long.
+    /// Sets the deadline of operations that are submitted from now on.
     mutating func setRequestDeadline(_ deadline: Nanoseconds) {
         tuning.requestDeadline = deadline
     }
 
-    /// Nodes of this zone are nearer than others; none is when it is empty.
+    /// Sets the zone whose nodes are preferred. An empty zone prefers none.
     mutating func setZone(_ zone: String) { self.zone = zone }
 
-    /// The last field of this router's sequencers, which no other process ever gets.
+    /// Sets the unique ID in this router's sequencers, and starts the writes that have waited for it.
     mutating func setNumber(
         _ number: NodeID, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
@@ -194,7 +193,7 @@ public struct QuorumRouter {
 
     // MARK: Submitting
 
-    /// Takes over an operation on one key, whose bytes are copied. The error, if any, is the answer: nothing was taken.
+    /// Submits an operation on one key, and copies the key. A returned error means that it was not accepted.
     mutating func submit(
         _ goal: QuorumOperation.Goal, key: UnsafeRawBufferPointer, route: ClusterMap.Route,
         for destination: Destination, now: Instant, _ map: ClusterMap,
@@ -224,7 +223,7 @@ public struct QuorumRouter {
         return nil
     }
 
-    /// Takes over the list of a part of one shard.
+    /// Submits the request for one page of a shard. A returned error means that it was not accepted.
     mutating func submit(
         _ page: PageRequest, route: ClusterMap.Route, for destination: Destination, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
@@ -250,7 +249,7 @@ public struct QuorumRouter {
         return nil
     }
 
-    /// About what an operation takes beside its key and value, here and on its way to a node.
+    /// The approximate memory of an operation and its requests, without its key and value.
     private static let operationBytes = 256
 
     private mutating func admit(_ one: Running, now: Instant) -> DatabaseError? {
@@ -269,7 +268,7 @@ public struct QuorumRouter {
         return nil
     }
 
-    /// The client has left. Its writes that have begun go on.
+    /// Forgets a client that has left. Writes that have already begun continue.
     mutating func closeClient(_ client: UInt32) {
         guard waiting.removeValue(forKey: client) != nil else { return }
         for serial in running.keys.sorted() where running[serial]!.destination?.client == client {
@@ -282,7 +281,7 @@ public struct QuorumRouter {
 
     // MARK: Events
 
-    /// `node` answers a request. `wallClock` is in nanoseconds since 1970.
+    /// Handles a replica's response. `wallClock` is in nanoseconds since 1970.
     mutating func receive(
         _ response: QuorumReply, from node: NodeID, wallClock: UInt64, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
@@ -338,7 +337,7 @@ public struct QuorumRouter {
         beginReady(now: now, map, into: &effects)
     }
 
-    /// The map has changed.
+    /// Adapts the running operations to a new cluster map.
     mutating func follow(
         _ map: ClusterMap, now: Instant, into effects: inout QuorumEffects
     ) {
@@ -407,7 +406,7 @@ public struct QuorumRouter {
         }
     }
 
-    /// When `advance` is due.
+    /// When `advance` must be called next.
     var nextWake: Instant? { looks.first?.at }
 
     mutating func advance(
@@ -457,7 +456,7 @@ public struct QuorumRouter {
         ready.removeAll(keepingCapacity: true)
     }
 
-    /// Begins what waits, unless it is a write and there is no number yet.
+    /// Starts a waiting operation, unless it is a write and the router has no sequencer ID yet.
     private mutating func begin(
         _ serial: UInt64, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
@@ -481,7 +480,7 @@ public struct QuorumRouter {
         }
     }
 
-    /// Takes what its client wants of the key next into the same operation, as far as that goes (`JoinedOperation`).
+    /// Coalesces the client's next operations on the key into this one, as far as `JoinedOperation` allows.
     private mutating func join(
         _ goal: QuorumOperation.Goal, of serial: UInt64
     ) -> (goal: QuorumOperation.Goal, count: UInt32) {
@@ -528,7 +527,7 @@ public struct QuorumRouter {
         if running[serial]!.work.isOver { remove(serial) }
     }
 
-    /// False when the replica's node is out of reach, or has too much to do.
+    /// Sends a request to a replica. Returns false if its node is unreachable or overloaded.
     private mutating func send(
         _ content: QuorumRequest.Content, to replica: ReplicaID, of serial: UInt64, now: Instant,
         _ map: ClusterMap, into effects: inout QuorumEffects
@@ -561,7 +560,7 @@ public struct QuorumRouter {
         return true
     }
 
-    /// Tells the client. What waits for that is ready now.
+    /// Delivers the result to the client, and makes its next operation on the key ready.
     private mutating func finish(
         _ serial: UInt64, _ result: QuorumEffects.Result, into effects: inout QuorumEffects
     ) {
@@ -614,7 +613,7 @@ public struct QuorumRouter {
         running[message.serial]?.asked.removeAll { $0 == number }
     }
 
-    /// A node that may have logged a request and cannot say so never answers it.
+    /// Drops expired requests. A node that may have logged a request, but cannot confirm that, never responds to it.
     private mutating func forgetOldMessages(now: Instant) {
         while firstNumber <= lastNumber {
             if let message = messages[firstNumber] {
@@ -661,7 +660,7 @@ public struct QuorumRouter {
 }
 
 extension QuorumOperation.Goal {
-    /// The size of what it writes.
+    /// The size of the data that the operation writes.
     var byteCount: Int {
         switch self {
         case .read, .repair: 0
@@ -673,7 +672,7 @@ extension QuorumOperation.Goal {
 }
 
 extension ClusterMap {
-    /// Where a replica is.
+    /// Returns the node that hosts a replica.
     fileprivate func node(of replica: ReplicaID, in group: GroupID) -> NodeID? {
         groups[group]?.placements.first { $0.replica == replica }?.node
     }

@@ -16,7 +16,7 @@ final class QuorumSender {
         (self.pipeline, self.usage) = (pipeline, usage)
     }
 
-    /// Sends an operation to the owners of its key, or answers why it cannot be done without a leader.
+    /// Sends an operation to the owners of its key, or responds with an error if it needs a leader.
     func submit(
         _ code: OperationCode, _ expected: Sequencer?, _ route: ClusterMap.Route,
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ destination: Destination

@@ -5,7 +5,7 @@ import QuorumCore
 import ShardCore
 
 enum QuorumWork {
-    /// On a key. It has not begun: one before it is under way, or the router has no number yet.
+    /// An operation on a key that has not begun, because an earlier one is running or the router has no sequencer ID yet.
     case waiting(QuorumOperation.Goal)
     case key(QuorumOperation)
     case page(QuorumListing)
@@ -15,7 +15,7 @@ enum QuorumWork {
         case finished(QuorumEffects.Result)
     }
 
-    /// Nil for a list.
+    /// What the operation does to its key; nil for a list.
     var goal: QuorumOperation.Goal? {
         switch self {
         case .waiting(let goal): goal
@@ -83,7 +83,7 @@ enum QuorumWork {
         }
     }
 
-    /// `epoch`: that of the request which is answered. `hasOtherEpoch`: the replica reports a different one.
+    /// Handles a response to a request of `epoch`. `hasOtherEpoch` means that the replica reports a different one.
     mutating func receive(
         _ content: QuorumReply.Content, from replica: ReplicaID, epoch: Epoch,
         hasOtherEpoch: Bool = false, _ key: Bytes, clock: inout QuorumOperation.Clock, now: Instant,

@@ -10,11 +10,11 @@ struct QuotaBucket: Sendable {
     /// Balances count in these fractions of a token, which makes a refill exact for any share and interval.
     private static var token: Int128 { Int128(QuotaShare.whole) * second }
 
-    /// Per second, over all routers; 0 means unlimited.
+    /// The limit per second, over all routers; 0 means unlimited.
     let limit: UInt64
-    /// Millionths of the limit.
+    /// This router's share, in millionths of the limit.
     private(set) var parts: UInt64
-    /// As of the last refill.
+    /// Whether the bucket was exhausted at the last refill.
     private(set) var isExhausted = false
     private var balance: Int128 = 0
     private var refilledAt: Instant
@@ -26,7 +26,7 @@ struct QuotaBucket: Sendable {
         balance = capacity
     }
 
-    /// Per nanosecond.
+    /// The increase of the balance per nanosecond.
     private var rate: Int128 { Int128(limit * parts) }
     private var capacity: Int128 { rate * Self.second }
     /// An exhausted bucket reopens with 100 ms of tokens. With a single token, a sequence such as WATCH, GET, EXEC
@@ -58,7 +58,7 @@ struct QuotaBucket: Sendable {
         if balance <= 0 { isExhausted = true }
     }
 
-    /// Keeps any debt, and grants no tokens.
+    /// Changes this router's share. It preserves any debt, and grants no tokens.
     mutating func setShare(_ parts: UInt64, now: Instant) {
         refill(now: now)
         self.parts = parts

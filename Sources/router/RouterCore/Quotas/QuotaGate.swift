@@ -6,7 +6,7 @@ import RedisCommands
 import SecurityCore
 import ShardCore
 
-/// A command is admitted once, before it has any effect, so it is never refused halfway.
+/// Applies quotas to a connection. A command is admitted once, before it has any effect, so it is never refused halfway.
 struct QuotaGate {
     private var isDelaying = false
 
@@ -46,7 +46,7 @@ struct QuotaGate {
         return !isDelaying
     }
 
-    /// Nil for a command that uses no records. That includes a malformed or forbidden one, which gets its own error.
+    /// Returns the keys whose records the command uses; nil if it uses none, or is malformed or forbidden.
     private static func recordKeys(of command: ParsedCommand, _ account: Account)
         -> [UnsafeRawBufferPointer]?
     {

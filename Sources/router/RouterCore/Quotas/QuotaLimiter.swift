@@ -4,14 +4,14 @@ import KVBase
 import ShardCore
 
 enum QuotaCharge: Hashable, Sendable {
-    /// It also reserves bytes for its response.
+    /// A request of this size, which also reserves bytes for its response.
     case request(bytes: Int)
     /// A key after the first of a multi-key request. It counts as a request, but has no response of its own.
     case additionalKey
     case response(bytes: Int)
 }
 
-/// Shares do not expire: without a controller, the last ones still apply.
+/// Enforces this router's shares of the quotas. They do not expire: without a controller, the last ones still apply.
 public struct QuotaLimiter: Sendable {
     enum Admission: Equatable, Sendable {
         case run
@@ -34,7 +34,7 @@ public struct QuotaLimiter: Sendable {
         var expected = ExpectedResponses()
         var used = QuotaAmounts()
         var refused = QuotaAmounts()
-        /// The two totals at the last report.
+        /// The used and refused totals at the last report.
         var reported = (used: QuotaAmounts(), refused: QuotaAmounts())
 
         var isExhausted: Bool { requests.isExhausted || bytes.isExhausted }
@@ -70,7 +70,7 @@ public struct QuotaLimiter: Sendable {
     }
 
     private var entries: [Entry] = []
-    /// Indexes into `entries`, for look-up only. One for each kind, so that a kind without quotas costs no hashing.
+    /// Indexes into `entries` by name. Each kind of subject has its own, so that a kind without quotas costs no hashing.
     private var users: [String: Int] = [:]
     private var tables: [String: Int] = [:]
     private var reportedAt = Instant.origin
@@ -144,7 +144,7 @@ public struct QuotaLimiter: Sendable {
                 + "\(unit)/s; retry in \(delay.millisecondsRoundedUp) ms")
     }
 
-    /// `table` is nil if it has been dropped.
+    /// Charges the quotas of a user and a table. `table` is nil if it has been dropped.
     mutating func charge(_ charge: QuotaCharge, user: String, table: String?, now: Instant) {
         if let index = users[user] { self.charge(charge, at: index, now: now) }
         if let table, let index = tables[table] {

@@ -7,7 +7,7 @@ public final class ClientRegistry {
     /// How often the host must call `enforceDeadlines`.
     public static let deadlineInterval = Nanoseconds.seconds(1)
 
-    /// By client number.
+    /// The sessions, indexed by client number.
     @exclusivity(unchecked) private var sessions: [ClientSession?] = []
     public private(set) var count = 0
     /// Sessions that have replies to send in this turn, and those that can run commands again.
@@ -15,7 +15,7 @@ public final class ClientRegistry {
     @exclusivity(unchecked) private var resumable: [ClientSession] = []
     private var pendingLogins = PendingLogins<ClientSession>()
     private(set) var inputBudget = InputBudget()
-    /// As of the last `measureUnreadReplies`.
+    /// Whether the unread replies of all clients exceeded their limit at the last `measureUnreadReplies`.
     private(set) var isFullOfReplies = false
 
     /// Nil if the client has left, or is the router itself.
@@ -86,7 +86,7 @@ public final class ClientRegistry {
         pendingLogins.move(session, to: session.connection.address.host)
     }
 
-    /// Makes room for a client from `host` by closing an unauthenticated connection. False if none has to give way.
+    /// Closes an unauthenticated connection so that a client from `host` can connect. Returns false if none may be closed.
     func evictPendingLogin(for host: String, now: Instant) -> Bool {
         while let session = pendingLogins.evict(for: host, now: now) {
             session.authenticator.classifySilentClient()
@@ -139,7 +139,7 @@ public final class ClientRegistry {
 
     func measureUnreadReplies() { isFullOfReplies = unreadBytes > FlowControl.totalUnreadBytesMax }
 
-    /// Reads and writes in flight for longer than `time`.
+    /// Counts the reads and writes that have been in flight for longer than `time`.
     public func requestsWaiting(over time: Nanoseconds) -> UInt64 {
         sessions.reduce(0) { $0 + ($1?.requestsWaiting(over: time) ?? 0) }
     }

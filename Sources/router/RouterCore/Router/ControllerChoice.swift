@@ -9,7 +9,7 @@ public struct ControllerChoice {
     public private(set) var active: Int?
     /// For each connected controller, the term in which it claims to be active; `Term.none` for a standby.
     private var claims: [Term?]
-    /// After a metadata restore, a controller of an earlier term may still be active. No node obeys it.
+    /// The highest term seen. After a metadata restore a controller of an earlier term may be active, but no node obeys it.
     private var highestTerm = Term.none
     private var preferred = 0
 

@@ -9,7 +9,7 @@ import WireProtocol
 final class KeyCounter {
     /// How long after the start of a count INFO waits for it.
     static let patience = Nanoseconds.milliseconds(250)
-    /// A database is being counted for at most one part in so many of the time.
+    /// After a count, a database is not counted again for this multiple of the count's duration.
     private static let assignmentDivisor: UInt64 = 20
     /// Idle time that can be saved up, so that quick counts need no pause.
     private static let savingsMax = Nanoseconds.seconds(2)
@@ -26,20 +26,21 @@ final class KeyCounter {
 
     private struct Database {
         let id: DatabaseID
-        /// Its number in `RequestRouter`. Requests that wait for a leader hold up the later ones of their client.
+        /// The database's client number in `RequestRouter`. Each has its own, since a held request delays its client's
+        /// later ones.
         var client: UInt32?
         var result: (table: TableID, keyCount: UInt64)?
         var running: Count?
-        /// The last count outlasted `patience`.
+        /// The last count took longer than `waitMax`.
         var isSlow = false
-        /// The next count may start when `savingsMax` of this is left.
+        /// The next count may start `idleCreditMax` before this time.
         var restsUntil = Instant.origin
     }
 
     private unowned let router: Router
     private var databases = DatabaseID.all.map { Database(id: $0) }
     private var lastSerial: UInt32 = 0
-    /// In order of arrival, each with the serial of the last count that it waits for.
+    /// The callers that wait for counts, in order of arrival, each with the serial of the last count that it waits for.
     private var waiters: [(serial: UInt32, completion: () -> Void)] = []
 
     init(router: Router) { self.router = router }

@@ -10,7 +10,7 @@ import WireProtocol
 public final class Router {
     public enum Shutdown {
         case none
-        /// Sessions close where that loses no command.
+        /// Each session closes as soon as that loses no command.
         case parting
         /// Sessions read no more, and close when they have answered.
         case draining
@@ -35,7 +35,7 @@ public final class Router {
     private(set) var access: AccessPolicy
     @exclusivity(unchecked) public var quotas = QuotaLimiter()
 
-    /// Only `flush` calls out during a mutation, and `RouterHost.send` does not call back.
+    /// Routes operations to groups. Accesses cannot overlap: only `flush` calls out, and `RouterHost.send` does not call back.
     @exclusivity(unchecked) public internal(set) var core: RequestRouter
     @exclusivity(unchecked) private var effects = RouterEffects()
     public internal(set) var quorum: QuorumRouter
@@ -55,7 +55,7 @@ public final class Router {
     private(set) lazy var keyCounter = KeyCounter(router: self)
 
     var cursors: CursorTable
-    /// For RANDOMKEY and HRANDFIELD.
+    /// The source of randomness for RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
     var growth = HashGrowth()
     @exclusivity(unchecked) var links = LinkReporter()
@@ -70,11 +70,11 @@ public final class Router {
     /// Whether nodes report the CPU time of requests. Until the first report, the router estimates it from counts.
     @exclusivity(unchecked) private(set) var receivesCosts = false
     public internal(set) var slowLog = SlowLog()
-    /// Not yet reported to the host.
+    /// The latencies that have not been reported to the host yet.
     @exclusivity(unchecked) private var latencies = LatencySamples()
     private var usage: [UsageKey: Usage] = [:]
     private var statusUpdatedAt = Instant.origin
-    /// For the slow log: the node whose response is being handled, or the routed key of a quorum operation.
+    /// The node whose response is being handled, or the routed key of a quorum operation. The slow log records them.
     @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
     var answeredKey: Bytes = []
 
@@ -102,7 +102,7 @@ public final class Router {
 
     // MARK: Configuration
 
-    /// Requests in flight keep their deadline, and clients that gave the old password stay logged in.
+    /// Applies new settings. Requests in flight keep their deadline, and clients that gave the old password stay logged in.
     public func reload(_ settings: RouterSettings) {
         self.settings = settings
         core.setRequestDeadline(settings.tuning.requestDeadline)
@@ -111,7 +111,7 @@ public final class Router {
         renewAccess(access.state, access.formerAuthorities)
     }
 
-    /// `formerAuthorities`: the CAs that are no longer trusted, in DER.
+    /// Applies a new security state. `formerAuthorities` are the CAs that are no longer trusted, in DER.
     public func setSecurity(_ state: SecurityState, formerAuthorities: [Bytes]) {
         guard state != access.state || formerAuthorities != access.formerAuthorities else { return }
         renewAccess(state, formerAuthorities)
@@ -126,7 +126,7 @@ public final class Router {
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
 
-    /// A controller announces the cluster format version.
+    /// Adopts the cluster format version that a controller has announced.
     public func raiseFormatVersion(to announced: FormatVersion) {
         formatVersion = max(formatVersion, announced)
         if formatVersion >= .loggedUpdates { core.numberWrites(as: name) }
@@ -134,7 +134,7 @@ public final class Router {
 
     /// Nodes support plain keys, TTLs and transactions.
     var hasPlainKeys: Bool { formatVersion >= .loggedUpdates }
-    /// The first controller that responds sends the format version before the map.
+    /// Whether `formatVersion` is the cluster's. A controller sends it before the first map.
     var knowsFormatVersion: Bool { core.map.revision != .none }
 
     /// Nodes accept stale reads, and writes with their own acknowledgement level.
@@ -179,7 +179,7 @@ public final class Router {
 
     // MARK: Nodes
 
-    /// Whether an operation on the group could leave now.
+    /// Whether the group has a known leader, and the connection to it is open.
     func reachesLeader(of group: GroupID) -> Bool {
         core.map.leader(of: group).map { core.isOpen($0.node) } ?? false
     }
@@ -328,15 +328,14 @@ public final class Router {
         return true
     }
 
-    /// A node says that it leads.
+    /// Handles a node's notice that it leads a group.
     public func observe(_ leader: GroupLeader) {
         tick()
         core.observe(leader, now: now, into: &effects)
         core.ask(leader, now: now, into: &effects)
     }
 
-    /// Finds out whether a table that claims a name is newer than the map, or gone, once for all who ask meanwhile. `then`
-    /// hears of an error.
+    /// Asks a controller whether a claiming table is newer than the map, or dropped. Concurrent callers share one request.
     func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
         guard askers[table] == nil else { return askers[table]!.append(then) }
         askers[table] = [then]
@@ -486,7 +485,7 @@ public final class Router {
         return host.latencies(of: operation)
     }
 
-    /// Batched, so that a client that alternates between tables costs one lookup per request.
+    /// Adds usage to a batch for the host, so that a client that alternates between tables costs one lookup per request.
     func record(_ used: Usage, for key: UsageKey) {
         usage[key, default: Usage()] += used
         if usage.count >= UsageKey.countMax { flushUsage() }

@@ -14,7 +14,7 @@ public protocol RouterHost: AnyObject {
     // MARK: Time
 
     var now: Instant { get }
-    /// In nanoseconds since 1970.
+    /// The local time, in nanoseconds since 1970.
     var wallClock: UInt64 { get }
     /// An estimate of the active controller's wall clock, which TTLs refer to.
     var clusterTime: Timestamp { get }
@@ -40,11 +40,11 @@ public protocol RouterHost: AnyObject {
         _ completion: @escaping (DatabaseError?) -> Void)
     /// Asks for the unique ID in this router's sequencers for quorum tables. Nil on failure.
     func requestSequencerID(_ completion: @escaping (NodeID?) -> Void)
-    /// When the first request was made that timed out; nil once a controller has responded again.
+    /// When the first unanswered request to a controller was made; nil once a controller has responded again.
     var controllersSilentSince: Instant? { get }
     func refreshMap()
     func reportUnreachable(_ node: NodeID)
-    /// Tells the active controller, if there is one. Called only from format version 7.
+    /// Reports the links to the active controller, if there is one. Called only from format version 7.
     func report(_ links: [TransactionLink])
 
     // MARK: Clients
@@ -86,9 +86,9 @@ public protocol ClientTransport: AnyObject {
     var isProxy: Bool { get }
     var certificate: (any ClientCertificate)? { get }
 
-    /// Written, but not yet accepted by the network.
+    /// The bytes that were written, but not yet accepted by the network.
     var pendingWriteBytes: Int { get }
-    /// Increases while the client reads.
+    /// The total that the network has accepted, which increases while the client reads.
     var writtenBytes: Int { get }
     /// Returns an empty buffer for the next write, which may reuse the memory.
     func write(_ bytes: consuming Bytes) -> Bytes

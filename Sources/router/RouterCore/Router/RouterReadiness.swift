@@ -44,7 +44,7 @@ public struct RouterReadiness {
     public static let silenceMax = Nanoseconds.seconds(1)
 
     private let map: ClusterMap
-    /// For look-up only.
+    /// The connections by node. The dictionary is never iterated.
     private let links: [NodeID: Link]
     private let reachesActiveController: Bool
 
@@ -70,7 +70,7 @@ public struct RouterReadiness {
             "\(leaders.count - served.count) of \(leaders.count) nodes that lead groups do not answer"
     }
 
-    /// At most one for each group.
+    /// The reasons why groups cannot be served, at most one for each.
     public var problems: [Problem] { map.groups.elements.compactMap(problem) }
 
     private func problem(of group: Group) -> Problem? {
@@ -86,7 +86,8 @@ public struct RouterReadiness {
         return isInMinority(of: group) ? .inMinority(group.id) : nil
     }
 
-    /// On the minority side of a partition a deposed leader still answers, and no controller can say so.
+    /// Whether the router is in the minority of a partition, where a deposed leader still responds and no controller
+    /// can object.
     private func isInMinority(of group: Group) -> Bool {
         !reachesActiveController
             && 2 * group.placements.count { answers($0.node) } <= group.placements.count

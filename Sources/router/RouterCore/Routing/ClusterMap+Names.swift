@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension ClusterMap {
-    /// Nil until the database is first written or declared.
+    /// The table that stores a database; nil until the database is first written or declared.
     func table(of database: DatabaseID) -> NamedTable? {
         database.encodedTableName.withUnsafeBytes { table(named: $0) }
     }
@@ -15,12 +15,12 @@ extension ClusterMap {
         return !database.hasTables || named.index.count == 1
     }
 
-    /// Clients cannot name tables of the system.
+    /// Whether the name is that of a system table, which clients cannot use.
     static func isOfSystem(_ name: UnsafeRawBufferPointer) -> Bool {
         name.first == UInt8(ascii: "_")
     }
 
-    /// The active table that clients call so.
+    /// Returns the active table of this name, unless it is a system table.
     func clientTable(named name: UnsafeRawBufferPointer) -> NamedTable? {
         Self.isOfSystem(name) ? nil : table(named: name)
     }
@@ -31,13 +31,12 @@ extension ClusterMap {
         return named?.table.quorum == former.quorum ? named : nil
     }
 
-    /// In order of name.
+    /// The active tables that clients can use, in order of name.
     var clientTables: [NamedTable] {
         activeTables.filter { table in !table.name.withUnsafeBytes { Self.isOfSystem($0) } }
     }
 
-    /// Where the record of a name lives; nil while there is none of any name.
-    /// Inlined, so that the caller need not copy the map.
+    /// Returns the route of a Redis key; nil until its database has a table. Inlined, so that the caller need not copy the map.
     @inline(__always)
     func route(ofName name: UnsafeRawBufferPointer, in database: DatabaseID) -> Route? {
         activeTables.route(ofName: name, in: database)
@@ -50,7 +49,7 @@ extension [ClusterMap.NamedTable] {
         database.encodedTableName.withUnsafeBytes { route(tableNamed: $0, key: name) }
     }
 
-    /// Where a key lives of the table that clients call so; nil when there is none.
+    /// Returns the route of a key in the named table; nil if clients can use no table of that name.
     func clientRoute(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {

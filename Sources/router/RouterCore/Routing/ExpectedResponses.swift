@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// Requests expire, so one that is never answered, as when its client disconnects, cannot hold its reservation.
+/// Estimates the size of outstanding responses for a quota. Requests expire, so an unanswered one cannot hold its reservation.
 struct ExpectedResponses: Sendable {
     /// Unanswered requests since the last call of `expire`, and from the interval before.
     private var recent: UInt64 = 0
     private var older: UInt64 = 0
-    /// A decaying maximum. It starts high because stored values may have any size.
+    /// The expected size of a response: a decaying maximum. It starts high because stored values may have any size.
     private var bytesEach = UInt64(Limits.valueBytesMax)
 
     var bytes: UInt64 { UInt64(clamping: UInt128(recent + older) * UInt128(bytesEach)) }

@@ -3,13 +3,14 @@
 import KVBase
 import QuorumCore
 
-/// One of several that are carried out at once: reads behind a read, or reads and writes behind a write, of which the last one
-/// is stored. Nothing can come between them then, and each is told what it would have found.
+/// One of several operations that run as one: reads after a read, or reads and writes after a write, of which only the
+/// last is stored. No other client can come between them, and each gets the result that it would have had alone.
 struct JoinedOperation {
     let serial: UInt64
     let goal: QuorumOperation.Goal
 
-    /// The one that is carried out for all, and how many writes it stands for. Precondition: each joins the first.
+    /// Returns the operation that runs for all, and the number of writes that it replaces. Precondition: each `joins`
+    /// the first.
     static func whole(
         of joined: [JoinedOperation]
     ) -> (goal: QuorumOperation.Goal, count: UInt32) {
@@ -17,7 +18,7 @@ struct JoinedOperation {
         return (writes.last?.goal ?? .read, UInt32(max(1, writes.count)))
     }
 
-    /// What each of them comes to, given what the one did.
+    /// Derives the result of each operation from that of the combined one.
     static func results(
         of joined: [JoinedOperation], from result: QuorumEffects.Result
     ) -> [(serial: UInt64, result: QuorumEffects.Result)] {
@@ -45,7 +46,7 @@ struct JoinedOperation {
 }
 
 extension QuorumOperation.Goal {
-    /// Puts never do: each is the only one that may replace what its context covers.
+    /// Whether `next` can be coalesced with this goal. A put cannot, since it must replace exactly what its context covers.
     func joins(_ next: Self) -> Bool {
         switch (self, next) {
         case (.read, .read), (.write, .read), (.write, .write): true

@@ -12,16 +12,15 @@ struct Destination: Hashable, Sendable {
 }
 
 extension OperationCode {
-    /// Answers what its keys have, as of its place between the writes of the same client.
+    /// Whether the operation reads keys, and so must stay in order with the same client's writes.
     var isRead: Bool { self == .get || self == .look || self == .lookMany }
-    /// Names several keys, with their shards. So it is bound to its group: when
-    /// shards moved on, its owner plans it again.
+    /// Whether the operation is encoded for a set of shards. If those change, its submitter must plan it again.
     var isPlanned: Bool { self == .list || self == .transact || self == .lookMany || isProgram }
 }
 
-/// One operation. Its place in the slab is its token on the wire.
+/// An operation that has no final response yet. Its index in the slab is its token on the wire.
 ///
-/// Holds no reference, so that copying and overwriting costs no reference counting.
+/// It holds no reference, so that copying and overwriting it need no reference counting.
 struct PendingOperation {
     enum State: UInt8 {
         case free
@@ -29,13 +28,13 @@ struct PendingOperation {
         case sent
         /// Waits to be sent (again).
         case held
-        /// Sent, and its client was answered or left; the place stays taken until the node answers
-        /// or the connection ends, so that no late answer meets another operation.
+        /// Sent, but its client has got an error or left. The index stays reserved until the node responds or the
+        /// connection ends, so that a late response cannot be mistaken for that of another operation.
         case abandoned
-        /// A write that its client knows to be with the leader alone; the place stays taken until a majority has it.
+        /// A write that was acknowledged with only the leader's copy. The index stays reserved until a majority has it.
         case unconfirmed
-        /// A write whose connection ended before the answer, or whose leader could not tell: the group's next one is
-        /// asked what became of it.
+        /// A write whose outcome is unknown, because the connection ended or the leader could not tell. The next leader
+        /// is asked.
         case lost
     }
 
@@ -44,29 +43,29 @@ struct PendingOperation {
     var state = State.free
     var code = OperationCode.get
     var attempts: UInt8 = 0
-    /// Its bytes have a `RequestNumber`, and the group's next leader can tell what became of it.
+    /// The write has a `RequestNumber`, so the group's next leader can report its outcome.
     var isNumbered = false
-    /// One that is planned, of which the shards changed: its owner hears of it, instead of having it sent again.
+    /// The shards of this planned operation have changed, so it fails with `staleEpoch` instead of being sent again.
     var wantsNewPlan = false
     /// Its user has lost the permission for it, so it fails instead of being sent again.
     var isForbidden = false
-    /// Held until an operation of the same client for the same key is answered, not for a time.
+    /// The operation is held until the client's earlier operation on the same key has ended, rather than until a time.
     var waitsForTwin = false
     var flags: OperationFlags = []
-    /// The same for operations of one client for one key, and for others hardly ever. Known once it was held.
+    /// A hash of the client, the table and the key. It is set when the operation is held.
     var twinHash: UInt64 = 0
     var destination = Destination(client: 0, slot: 0, part: 0)
     var table = TableID.none
     var group = GroupID.none
     /// The node connection it was sent on. Meaningful when sent or abandoned.
     var link: UInt32 = 0
-    /// Its bytes: `offset..<offset + count` of a batch, the token left out.
+    /// The encoded operation, without its token, is `offset..<offset + count` in this batch.
     var batch: UInt32 = PendingOperation.none
     var offset: UInt32 = 0
     var count: UInt32 = 0
     var submitted = Instant.origin
     var deadline = Instant.origin
-    /// Rises with each operation that is submitted.
+    /// The operation's number in the order of submission.
     var serial: UInt64 = 0
     /// For the last attempt of a numbered write: the term of the leader that it was meant for, and the serial of a
     /// write to the group that had been answered, 0 for none.
@@ -74,29 +73,29 @@ struct PendingOperation {
     var after: UInt32 = 0
     /// The router's route version when it was submitted.
     var routeVersion: UInt64 = 0
-    /// Not before then, unless the world changes. Meaningful when held.
+    /// The earliest retry of a held operation, unless the map, a leader or a connection changes.
     var retryAt = Instant.origin
-    /// All operations in order of deadline. Next free place when free.
+    /// The links of the list of all operations, in order of deadline. In a free entry, `newer` is the next free one.
     var older = PendingOperation.none
     var newer = PendingOperation.none
-    /// The client's operations in order of submission.
+    /// The links of the client's list of operations, in order of submission.
     var previousOfClient = PendingOperation.none
     var nextOfClient = PendingOperation.none
-    /// Held operations with the same `twinHash` in order of submission. Meaningful when held.
+    /// The links of the list of held operations with the same `orderKey`, in order of submission.
     var previousTwin = PendingOperation.none
     var nextTwin = PendingOperation.none
 
     var isWrite: Bool { code.isWrite }
     var isStale: Bool { flags.contains(.stale) }
-    /// Has no place among its client's operations for a key. All its `lookMany` count as reads of one key.
+    /// Whether the operation is exempt from its client's per-key order. All `lookMany` of a client count as reads of one key.
     var isApart: Bool { code.isPlanned && code != .lookMany || isStale }
-    /// The client has its answer, and the place waits for the node.
+    /// Whether no client waits for the operation any more, although its index stays reserved for the node's response.
     var isLeft: Bool { state == .abandoned || state == .unconfirmed }
-    /// It may have taken effect, or may yet.
+    /// Whether the operation was sent and has no known outcome.
     var isUnderWay: Bool { state == .sent || state == .lost }
 }
 
-/// A client as the router sees it: its unanswered operations in order.
+/// A client's pending operations, in order of submission.
 struct ClientState {
     var isOpen = false
     var first = PendingOperation.none
@@ -108,11 +107,11 @@ struct ClientState {
     var lastLookMany: UInt64 = 0
     /// The router's route version when the client last had nothing unanswered.
     var routeVersion: UInt64 = 0
-    /// The route version for which `RequestRouter.earlierTwins` has what the client had sent.
+    /// The route version at which the client's operations in flight were added to `RequestRouter.earlierOrderKeys`.
     var earlierTwinsVersion: UInt64 = 0
 }
 
-/// One node as the router reaches it.
+/// The state of the connection to one node.
 struct NodeLink {
     var node: NodeID
     var isOpen = false
@@ -122,9 +121,9 @@ struct NodeLink {
     var currentCount: UInt32 = 0
     var pendingBytes = 0
     var pendingOperations = 0
-    /// In the router's zone.
+    /// The node is in the router's zone.
     var isNear = false
-    /// Kept a read waiting that another replica could answer, and has answered nothing of that kind since.
+    /// The node has let a stale read time out, and has sent no late response since.
     var isSilent = false
 }
 
@@ -132,8 +131,8 @@ struct NodeLink {
 /// that an operation can be sent again without a copy made in advance.
 struct RequestBatch {
     var writer = ByteWriter()
-    /// Operations whose bytes are here.
+    /// The number of operations whose bytes are in this batch.
     var users: UInt32 = 0
-    /// Not handed to the connection yet: what is in it has certainly not been applied.
+    /// The batch has not been sent yet, so its operations have certainly not been applied.
     var isOpen = true
 }

@@ -10,17 +10,17 @@ import ShardCore
 import ValueCore
 
 extension RequestRouter {
-    /// What a claimed name is.
+    /// The state of a table that has claimed a key.
     enum Claimant: Equatable, Sendable {
         /// The claim belongs to a table that exists or is being created.
         case table
-        /// Free: the table was dropped.
+        /// The table was dropped, so the key counts as unused.
         case gone
-        /// To be told with `settle`, once a controller was asked for the map.
+        /// The map lacks the table. The owner must ask a controller, and then call `settle`.
         case unknown
     }
 
-    /// Gone tables that are remembered. Those that are forgotten are asked about again.
+    /// The most dropped tables that are remembered. A controller is asked again about a forgotten one.
     private static let goneTablesMax = 1_024
 
     func claimant(_ table: TableID) -> Claimant {
@@ -29,7 +29,7 @@ extension RequestRouter {
         return goneTables.contains(table) ? .gone : .unknown
     }
 
-    /// A controller was asked about `table`. `isMapConfirmed`: the map is at least as new as the question.
+    /// Handles a controller's response about `table`. `isMapConfirmed` means that the map is at least as new as the request.
     mutating func settle(
         _ table: TableID, isMapConfirmed: Bool, now: Instant, into effects: inout RouterEffects
     ) {
@@ -52,12 +52,11 @@ extension RequestRouter {
         formerNames[table].map { Bytes($0.utf8) }
     }
 
-    /// Holds an update that was refused since `table` claims the name. False: it is that table's,
-    /// and the client hears of it. So does one whose transaction wants an inline hash that `table`
-    /// was made of.
+    /// Holds an update that failed on the claim of `table`, unless the table exists. Returns false if the client gets
+    /// the response.
     ///
-    /// Also a read that found the claim, when an update in front of it is under way. That one will be refused, though
-    /// a node answers it later: it answers the reads between the writes of an entry before those.
+    /// A read that found the claim is held too if an earlier update of the key is in flight. That update will be
+    /// refused, but its response comes later, because a node answers the reads of a log entry before its writes.
     mutating func contest(
         _ table: TableID, _ index: UInt32, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
@@ -80,7 +79,7 @@ extension RequestRouter {
         return true
     }
 
-    /// Has a held update say that `table` is gone.
+    /// Rewrites a held update so that it ignores the claim of the dropped `table`.
     private mutating func disown(_ table: TableID, _ index: UInt32) {
         let renewed = withBytes(of: index) { bytes -> Bytes? in
             var reader = ByteReader(bytes)

@@ -33,7 +33,7 @@ extension RequestRouter {
         group.rawValue < answered.count ? answered[Int(group.rawValue)] : 0
     }
 
-    /// The group has answered a write that took effect or whose condition did not hold.
+    /// Records that the group has settled this write: it took effect, or its condition did not hold.
     mutating func recordResponse(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
@@ -44,7 +44,7 @@ extension RequestRouter {
 
     // MARK: Asking
 
-    /// Looks for writes at leaders that were followed by others.
+    /// Finds the groups with unanswered writes that were sent to a former leader.
     mutating func findWritesInDoubt() {
         guard name != nil else { return }
         var groups: Set<GroupID> = []
@@ -57,7 +57,7 @@ extension RequestRouter {
         doubtful.formUnion(groups)
     }
 
-    /// Nothing more will be heard of a numbered write where it was sent.
+    /// Marks a numbered write as in doubt, because the node that it was sent to will not report its outcome.
     mutating func lose(_ index: UInt32) {
         leave(index, .connectionLost, isSent: true)
         leaveLink(index)
@@ -65,8 +65,8 @@ extension RequestRouter {
         doubtful.insert(operations[Int(index)].group)
     }
 
-    /// Asks a leader that serves about all writes that were sent to its predecessors and not answered. Again each
-    /// time it says that it leads, for an answer may be lost.
+    /// Asks a new leader about all unanswered writes that were sent to its predecessors. This repeats with each of its
+    /// leader notices, since a response may be lost.
     mutating func ask(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
@@ -118,8 +118,8 @@ extension RequestRouter {
 
     // MARK: Answers
 
-    /// Takes what `node` says of writes, which leads `group` in `term`; returns for each whether its client is to be
-    /// answered so. Those that took no effect are sent again.
+    /// Handles the outcomes reported by `node`, which leads `group` in `term`, and returns the replies that each one
+    /// yields. Writes that had no effect are sent again.
     mutating func receive(
         _ fates: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
         now: Instant,
@@ -177,7 +177,7 @@ extension RequestRouter {
         return verdicts
     }
 
-    /// Goes on to a write; returns the unanswered reads in front of it.
+    /// Advances through a key's operations to `write`, and returns the unanswered reads before it.
     private func pass(through write: UInt32, in twins: inout SameKeyRequests) -> [UInt32] {
         while twins.next < twins.operations.count {
             let (index, serial) = twins.operations[twins.next]
@@ -196,7 +196,7 @@ extension RequestRouter {
         return twins.reads
     }
 
-    /// Ends an operation with what the next leader says of it.
+    /// Ends an operation whose outcome the next leader has reported.
     private mutating func end(_ index: UInt32) -> ResponseVerdict {
         let operation = operations[Int(index)]
         recordEnd(of: index)
@@ -204,7 +204,7 @@ extension RequestRouter {
         return .deliver(operation.destination, operation.code, submitted: operation.submitted)
     }
 
-    /// By their `twinHash`.
+    /// Groups the pending operations by `orderKey`.
     private func unansweredTwins() -> [UInt64: SameKeyRequests] {
         var twins: [UInt64: SameKeyRequests] = [:]
         var index = oldest
@@ -221,14 +221,14 @@ extension RequestRouter {
 
 /// One client's outstanding requests for one key.
 private struct SameKeyRequests {
-    /// In order, each with its serial.
+    /// The index and serial of each operation, in order of submission.
     var operations: [(UInt32, UInt64)] = []
     var haveReads = false
-    /// The first that was not looked at.
+    /// The position of the first operation that has not been visited.
     var next = 0
-    /// Unanswered, in front of `next`.
+    /// The unanswered reads before `next`.
     var reads: [UInt32] = []
-    /// A write with an unknown outcome lies between them, so what they must return is unknown too.
+    /// A write with an unknown outcome follows some of `reads`, so what they must return is unknown too.
     var isBlocked = false
 
     mutating func add(_ index: UInt32, _ operation: PendingOperation) {

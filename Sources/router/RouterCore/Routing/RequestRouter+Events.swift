@@ -6,12 +6,11 @@ import ShardCore
 extension RequestRouter {
     // MARK: Answers
 
-    /// Takes one answer of `node`. `error` nil: success. `hint`: what a `.notLeader` answer tells. `claimant`: the
-    /// table that an `.isTable` answer names, or of which `.look` has read the claim. `holders`: who has a write that
-    /// succeeded.
+    /// Handles one response of `node`. `hint` is the leader that a `.notLeader` error names. `claimant` is the table
+    /// that an `.isTable` error names, or whose claim a `.look` has read. `holders` are the replicas that have a
+    /// successful write.
     ///
-    /// With `.deliver` the operation has ended and the caller passes the answer on; an error that
-    /// comes with it is for the client.
+    /// After `.deliver` the operation has ended, and the caller must pass the response, even an error, to the client.
     mutating func receive(
         from node: NodeID, token: UInt32, error: ErrorCode?, holders: WriteAcks = .majority,
         hint: (term: Term, node: NodeID)? = nil, claimant: @autoclosure () -> TableID? = nil,
@@ -83,13 +82,12 @@ extension RequestRouter {
         return operation.state == .sent && operation.link == link ? operation.destination : nil
     }
 
-    /// Errors that may depend on what a record holds, or have changed it: they have a place in the order of its commands,
-    /// as a success has.
+    /// The errors that may depend on a record or have changed it, and so must keep the per-key order as a success does.
     private static let tellOfRecords: [ErrorCode] = [
         .conditionFailed, .wrongKind, .invalidRequest, .tooLarge, .unknownOutcome,
     ]
 
-    /// An answer whose client has one already.
+    /// Handles a response that no client waits for any more.
     private mutating func receiveLate(_ token: UInt32, _ error: ErrorCode?, _ holders: WriteAcks) {
         // It may be told and given up at once.
         guard error != nil || holders != .leader else { return }
@@ -111,7 +109,7 @@ extension RequestRouter {
         }
     }
 
-    /// A write that every replica was to have took effect, and that is all that can be said.
+    /// Fails an `ACKS ALL` write that took effect, but is not known to have reached every replica.
     mutating func failForAll(
         _ index: UInt32, isAnswered: Bool, into effects: inout RouterEffects
     ) {
@@ -124,8 +122,8 @@ extension RequestRouter {
             isAnswered: isAnswered, into: &effects)
     }
 
-    /// An operation of the client is on its way no longer: a held one may have waited for it. With the
-    /// next `advance`, since the others of its frame are mostly refused as well.
+    /// Releases a held operation that waited for one on the same key. It is retried in the next `advance`, since the
+    /// rest of the frame is usually refused as well.
     private mutating func wakeTwins(of client: UInt32, now: Instant) {
         guard let index = firstHeld(of: client), operations[Int(index)].waitsForTwin else { return }
         operations[Int(index)].waitsForTwin = false
@@ -175,8 +173,8 @@ extension RequestRouter {
 
     // MARK: Map
 
-    /// Takes over an update of the map. False: it does not follow, or leaves a table that its
-    /// shards do not tile; ask for a full one.
+    /// Applies a map update. Returns false if it does not fit the map, or leaves a gap between shards; a full one is
+    /// needed then.
     mutating func apply(
         _ update: MapUpdate, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
@@ -225,7 +223,7 @@ extension RequestRouter {
         }
     }
 
-    /// Takes over who leads a group, if that is news.
+    /// Adopts a group's leader, unless the map already has that one or a newer one.
     mutating func observe(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
@@ -237,9 +235,9 @@ extension RequestRouter {
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
-    /// Reads that wait for a node that no longer leads their group are asked of the new leader: the old
-    /// one may be stopped without its connection having ended. A read of a key that its client also has a
-    /// write on the way for stays: that write may still take effect, and the read has its place beside it.
+    /// Resends reads that wait for a former leader, which may have stopped without closing its connection. A read stays
+    /// if its client has a write of the same key in flight, since that may still take effect and the two must stay in
+    /// order.
     mutating func resendReads(now: Instant) {
         var written: Set<UInt64> = []
         forEachUnderWay { index, operation in
@@ -264,8 +262,8 @@ extension RequestRouter {
         }
     }
 
-    /// Holds an operation whose leader was followed by another. One whose connection stands gets a new token, and
-    /// the answer to the old one will be ignored.
+    /// Holds an operation for an immediate retry. If it is still in flight it gets a new token, and the old response is
+    /// ignored.
     mutating func sendAgain(
         _ index: UInt32, because reason: RetryReason = .leaderChanged, now: Instant
     ) {
@@ -287,7 +285,7 @@ extension RequestRouter {
         linkHeld(fresh)
     }
 
-    /// Puts `fresh`, a copy, into the places that `index` has in both lists.
+    /// Replaces `index` with its copy `fresh` in both lists.
     private mutating func hintReplica(_ index: UInt32, by fresh: UInt32) {
         let old = operations[Int(index)]
         if old.older == PendingOperation.none {
@@ -315,7 +313,7 @@ extension RequestRouter {
 
     // MARK: Connections
 
-    /// The connection to a node stands: what waited for it goes.
+    /// Handles an opened connection to a node, and retries the held operations.
     mutating func nodeDidOpen(
         _ node: NodeID, now: Instant, into effects: inout RouterEffects
     ) {
@@ -368,7 +366,6 @@ extension RequestRouter {
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
-    /// Whether the connection to a node is open.
     public func isOpen(_ node: NodeID) -> Bool {
         linkIndex(of: node).map { links[Int($0)].isOpen } ?? false
     }

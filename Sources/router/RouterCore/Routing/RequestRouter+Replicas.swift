@@ -8,9 +8,9 @@ import ShardCore
 /// A stale read that was sent to a replica, and how long the router waits for that replica.
 struct ReplicaRead {
     var index: UInt32
-    /// Another operation may have the index by then.
+    /// The operation's serial, since another operation may reuse the index.
     var serial: UInt64
-    /// It may be with another replica by then.
+    /// The operation's attempts when it was sent, since it may have been resent to another replica.
     var attempts: UInt8
     var until: Instant
     /// How many more times the wait may be extended by the same duration.
@@ -18,7 +18,7 @@ struct ReplicaRead {
 }
 
 extension RequestRouter {
-    /// Nodes of this zone are nearer than others; none is when it is empty.
+    /// Sets the zone whose nodes are preferred. An empty zone prefers none.
     mutating func setZone(_ zone: String) {
         self.zone = zone
         findNearNodes()
@@ -30,8 +30,8 @@ extension RequestRouter {
         }
     }
 
-    /// The open link to the replica that is asked next, `PendingOperation.none` when there is none. First one that is
-    /// near; then the leader, which has all there is; then the others in turn. `former`: the one that was asked last.
+    /// Returns the open link for a stale read, or `PendingOperation.none`. The first attempt prefers the router's zone,
+    /// and later ones the leader, which is never stale. `former` is the link of the previous attempt.
     func replicaLink(
         of group: GroupID, attempt: UInt8, serial: UInt64,
         after former: UInt32 = PendingOperation.none
@@ -56,8 +56,8 @@ extension RequestRouter {
         return best
     }
 
-    /// The operation was sent to a replica that may be frozen. Unlike a leader, it would not be replaced.
-    /// Where all are slow they are not given the same work again and again.
+    /// Starts the timeout of a stale read, since a frozen replica is not replaced as a leader is. After three attempts
+    /// the timeout grows tenfold, so that replicas that are all slow do not get the same read over and over.
     mutating func watch(_ index: UInt32, now: Instant) {
         let operation = operations[Int(index)]
         replicaReads.append(
@@ -66,7 +66,7 @@ extension RequestRouter {
                 until: now + tuning.replicaPatience, extensions: operation.attempts < 3 ? 0 : 9))
     }
 
-    /// Asks other replicas for what was not answered in time.
+    /// Resends the stale reads that have timed out to other replicas.
     mutating func askOthers(now: Instant) {
         let due = replicaReads.prefix { $0.until <= now }
         guard !due.isEmpty else { return }

@@ -6,7 +6,7 @@ import ShardCore
 extension RequestRouter {
     // MARK: Time
 
-    /// When `advance` wants to be called next; nil: only after something happened.
+    /// When `advance` must be called next; nil if nothing is scheduled.
     var nextWake: Instant? {
         var wake: Instant? =
             oldest == PendingOperation.none ? nil : operations[Int(oldest)].deadline
@@ -21,7 +21,7 @@ extension RequestRouter {
         return wake
     }
 
-    /// Ends what is over its deadline, tries again what is due.
+    /// Fails the operations that are past their deadline, and retries those that are due.
     mutating func advance(now: Instant, into effects: inout RouterEffects) {
         stepTime = now
         while oldest != PendingOperation.none, operations[Int(oldest)].deadline <= now {
@@ -51,7 +51,7 @@ extension RequestRouter {
 
     // MARK: Holding
 
-    /// Moves an operation to the held ones. Its bytes leave the frame they were sent in.
+    /// Holds an operation for a retry, and copies its bytes out of the frame in which it was sent.
     mutating func hold(
         _ index: UInt32, _ reason: RetryReason, retryAt: Instant? = nil, now: Instant
     ) {
@@ -80,7 +80,7 @@ extension RequestRouter {
         return min(tuning.backoffMin * (1 << UInt64(attempts)), tuning.backoffMax * UInt64(weight))
     }
 
-    /// Tries held operations: all when the world changed, else those that are due.
+    /// Retries the held operations that are due, or all of them if routes have changed.
     mutating func retryHeld(
         now: Instant, isWorldChanged: Bool, into effects: inout RouterEffects
     ) {
@@ -100,13 +100,12 @@ extension RequestRouter {
         heldClients.removeSubrange(kept...)
     }
 
-    /// Sends the held operations of one client in order, up to the first that cannot go.
+    /// Sends the held operations of one client in order, up to the first that must stay held.
     mutating func retryClient(
         _ client: UInt32, now: Instant, isWorldChanged: Bool, into effects: inout RouterEffects
     ) {
         var index = clients[Int(client)].firstHeld
-        /// What the client had on the way before: it may be with another leader. What goes now goes to the
-        /// same one for the same key, in order.
+        /// The order keys of the operations that were in flight before this call, which may be with another leader.
         var sent: Set<UInt64>?
         while index != PendingOperation.none {
             let next = operations[Int(index)].nextOfClient
@@ -139,7 +138,7 @@ extension RequestRouter {
         }
     }
 
-    /// Sent again, it could see newer data than a later one that is answered already. Its owner has to repeat both.
+    /// Whether a later `lookMany` has ended, so that this one could see newer data if resent. Its submitter must repeat both.
     private func isOvertakenLookMany(_ index: UInt32) -> Bool {
         let operation = operations[Int(index)]
         return operation.code == .lookMany
@@ -188,7 +187,7 @@ extension RequestRouter {
         return true
     }
 
-    /// Puts an operation with bytes of its own into the frame for `link`, under a new location if it has one.
+    /// Adds an operation that has its own batch to the frame for `link`, readdressed to `location` if that is set.
     mutating func send(_ index: UInt32, on link: UInt32, location: ShardLocation?) {
         let own = bytes(of: index)
         if operations[Int(index)].state == .held {
@@ -218,7 +217,7 @@ extension RequestRouter {
 
     // MARK: Ending
 
-    /// Ends an operation with an error of the router's own. `isAnswered`: the node has nothing more to say.
+    /// Fails an operation with an error of the router. `isAnswered` means that the node will send no further response.
     mutating func fail(
         _ index: UInt32, _ error: DatabaseError, isAnswered: Bool = false,
         into effects: inout RouterEffects
@@ -258,9 +257,9 @@ extension RequestRouter {
         return first == PendingOperation.none ? nil : first
     }
 
-    /// Whether the same client had sent an operation for the same key when routes changed: until that is
-    /// answered this one stays, for the two may meet different leaders. Also true when it was answered just
-    /// now; then this one goes with the next `advance`.
+    /// Whether the client had an operation on the same key in flight when routes changed. This one must then be held,
+    /// since the two could reach different leaders. If that operation has just ended, the next `advance` sends this
+    /// one.
     mutating func hasEarlierTwin(_ index: UInt32) -> Bool {
         guard !operations[Int(index)].isApart else { return false }
         if earlierTwinsVersion != routeVersion {
@@ -275,8 +274,7 @@ extension RequestRouter {
         return earlierTwins.contains(twinHash(index))
     }
 
-    /// Whether `index` is a read that was answered before a held operation in front of it: it has missed that write,
-    /// or that read may yet see something newer.
+    /// Whether `index` is a read that was answered before an earlier held operation on its key, and so is out of order.
     func hasOvertaken(_ index: UInt32) -> Bool {
         guard operations[Int(index)].code.isRead, !operations[Int(index)].isStale else {
             return false
@@ -289,7 +287,7 @@ extension RequestRouter {
         return false
     }
 
-    /// Whether a write that the same client sent for the same key before `index` is under way.
+    /// Whether an earlier write of the same client to the same key is in flight.
     func followsWrite(_ index: UInt32) -> Bool {
         let hash = twinHash(index)
         var other = operations[Int(index)].previousOfClient
@@ -310,8 +308,8 @@ extension RequestRouter {
         "command not applied, to preserve ordering: a later command for the same key on this"
             + " connection may already have taken effect")
 
-    /// Ends the held operations that the write `index`, which succeeded or may have, has overtaken: they were
-    /// refused, and to carry them out now would change the client's order.
+    /// Fails the held operations that the write `index` has overtaken. It may have succeeded, so retrying them would
+    /// reorder them.
     mutating func failOvertaken(by index: UInt32, into effects: inout RouterEffects) {
         guard operations[Int(index)].isWrite else { return }
         var other = heldTwin(before: index)
@@ -322,8 +320,7 @@ extension RequestRouter {
         }
     }
 
-    /// The last held operation of the same client for the same key that was submitted before `index`, which is
-    /// not held.
+    /// Returns the client's last held operation on the same key before `index`. Precondition: `index` itself is not held.
     private func heldTwin(before index: UInt32) -> UInt32 {
         var other = heldTwins[twinHash(index)] ?? PendingOperation.none
         while other != PendingOperation.none,

@@ -18,7 +18,7 @@ extension RequestRouter {
         return UInt32(operations.count - 1)
     }
 
-    /// Ends an operation: its bytes, its lists, its place.
+    /// Ends an operation: frees its bytes, unlinks it, and makes its index reusable.
     mutating func release(_ index: UInt32) {
         let isLeft = operations[Int(index)].isLeft
         if isLeft || operations[Int(index)].state == .sent { leaveLink(index) }
@@ -30,13 +30,13 @@ extension RequestRouter {
         pendingOperations -= 1
     }
 
-    /// Takes a sent operation from its client; the place stays taken for the late answer.
+    /// Detaches a sent operation from its client. Its index stays reserved for the late response.
     mutating func abandon(_ index: UInt32) {
         unlink(index)
         operations[Int(index)].state = .abandoned
     }
 
-    /// The client has its answer, but the node has more to say.
+    /// Detaches an acknowledged write from its client. Its index stays reserved until the node reports a majority.
     mutating func awaitConfirmation(_ index: UInt32) {
         unlink(index)
         operations[Int(index)].state = .unconfirmed
@@ -115,7 +115,7 @@ extension RequestRouter {
         }
     }
 
-    /// Puts an operation that is held from now on into the lists of such.
+    /// Adds an operation that has just been held to the lists of held operations.
     mutating func linkHeld(_ index: UInt32) {
         let operation = operations[Int(index)]
         let client = Int(operation.destination.client)
@@ -179,7 +179,7 @@ extension RequestRouter {
         return links[Int(link)].current
     }
 
-    /// Notes that the operation's bytes come next in `batch`, behind its token.
+    /// Marks an operation as sent on `link`. Its token and then its bytes must be appended to `batch` next.
     mutating func assign(_ index: UInt32, on link: UInt32, batch: UInt32) {
         operations[Int(index)].state = .sent
         operations[Int(index)].link = link
@@ -244,7 +244,7 @@ extension RequestRouter {
         freeBatches.append(batch)
     }
 
-    /// The bytes of an operation, copied.
+    /// Returns a copy of the encoded operation.
     func bytes(of index: UInt32) -> Bytes {
         withBytes(of: index) { Bytes($0) }
     }
@@ -270,7 +270,7 @@ extension RequestRouter {
 
     // MARK: Links
 
-    /// How people call a node.
+    /// Returns the name of a node, for error messages.
     func nodeName(_ node: NodeID) -> String { map.nodes[node]?.name ?? "node \(node)" }
 
     func linkIndex(of node: NodeID) -> UInt32? {

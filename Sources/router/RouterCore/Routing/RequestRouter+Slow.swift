@@ -5,12 +5,12 @@ import ShardCore
 
 /// An operation that took longer than `RouterTuning.slowAfter`.
 struct SlowOperation: Hashable, Sendable {
-    /// A node had it, or it waited.
+    /// A period that the operation spent at one node, or held in the router.
     struct Stay: Hashable, Sendable {
-        /// `.none`: no node could have it.
+        /// The node, or `.none` while the operation was held.
         var node: NodeID
         var took: Nanoseconds
-        /// Why it had to go on from there; nil for what it waited for, and for where it was answered.
+        /// Why the node did not answer the operation; nil for a held period and for the last attempt.
         var reason: RetryReason?
     }
 
@@ -18,7 +18,7 @@ struct SlowOperation: Hashable, Sendable {
     var group: GroupID
     /// The client's key, truncated if it is long. Empty for lists and transactions.
     var key: Bytes
-    /// In order.
+    /// The periods, oldest first.
     var stays: [Stay]
 }
 
@@ -49,7 +49,7 @@ extension RequestRouter {
         init(_ destination: Destination) { (client, slot) = (destination.client, destination.slot) }
     }
 
-    /// The operation goes on from the node that has it (`isSent`), or from waiting for one.
+    /// Ends the operation's current period, which it spent at a node if `isSent`, and otherwise held.
     mutating func leave(_ index: UInt32, _ reason: RetryReason? = nil, isSent: Bool) {
         guard tuning.slowAfter > .zero else { return }
         let operation = operations[Int(index)]
@@ -64,7 +64,7 @@ extension RequestRouter {
         trails[operation.serial] = trail
     }
 
-    /// Notes the way of an operation that ends now, if it is slow. It has its bytes still.
+    /// Records the history of an ending operation, if it was slow. Call before its bytes are freed.
     mutating func recordEnd(of index: UInt32) {
         guard tuning.slowAfter > .zero, operations[Int(index)].code != .wait,
             stepTime - operations[Int(index)].submitted > tuning.slowAfter

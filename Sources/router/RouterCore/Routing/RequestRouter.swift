@@ -8,17 +8,17 @@
 import KVBase
 import ShardCore
 
-/// What a step of the router leaves for its shell to do. The shell empties it after each step.
+/// The work that a call of `RequestRouter` leaves to its owner, which must perform and remove it.
 struct RouterEffects: Sendable {
     /// Operations that end with an error of the router's own.
     var failures: [Failure] = []
     /// The map is too old: ask the controller for what changed.
     var wantsMapRefresh = false
-    /// Nodes whose connection broke: tell the controller.
+    /// The nodes whose connection broke, which must be reported to the controller.
     var unreachable: [NodeID] = []
-    /// Questions about writes, for the leaders of their groups.
+    /// The inquiries about in-doubt writes, to be sent to the leaders of their groups.
     var inquiries: [(node: NodeID, inquiry: WriteInquiry)] = []
-    /// They claim names and are not in the map: ask a controller to confirm it, then call `settle`.
+    /// Tables that claim keys but are not in the map. The owner must have a controller confirm the map, and call `settle`.
     var unknownTables: [TableID] = []
 
     struct Failure: Sendable {
@@ -32,22 +32,21 @@ struct RouterEffects: Sendable {
     }
 }
 
-/// What became of a response.
+/// What the caller must do with a node's response.
 enum ResponseVerdict: Equatable, Sendable {
-    /// It answers the operation of that destination, which was submitted then.
+    /// The response is for this destination, whose operation was submitted at the given time.
     case deliver(Destination, OperationCode, submitted: Instant)
     /// The operation is tried again.
     case held
-    /// No client waits for it.
+    /// No client waits for the response.
     case dropped
 }
 
-/// All unanswered operations of one event loop.
+/// Routes and retries all operations of one router on Raft groups.
 ///
-/// Invariants: a place of the slab is reused only after the node answered or its connection ended,
-/// so a token names one operation at a time; the operations of one client for one key are sent such
-/// that none takes effect before an earlier one that succeeds; a write is sent again only when it
-/// was certainly not applied, and never will be.
+/// Invariants: an index of the slab is reused only after the node has responded or its connection has ended, so a token
+/// names one operation at a time. No operation takes effect before an earlier, successful one of the same client on the
+/// same key. A write is resent only if it certainly was not applied, and never will be.
 public struct RequestRouter {
     public private(set) var tuning: RouterTuning
     public internal(set) var map = ClusterMap()
@@ -65,59 +64,58 @@ public struct RequestRouter {
     var freeClients: [UInt32] = []
     /// Clients with held operations, in order of the first hold.
     var heldClients: [UInt32] = []
-    /// The last held operation by its `twinHash`.
+    /// The last held operation for each `orderKey`.
     var heldTwins: [UInt64: UInt32] = [:]
-    /// What clients had sent under older routes, by `twinHash`; of each client that submitted something since the
-    /// route version is `earlierTwinsVersion`.
+    /// The order keys that were in flight under older routes, for the clients that have submitted at `earlierOrderKeysVersion`.
     var earlierTwins: Set<UInt64> = []
     var earlierTwinsVersion: UInt64 = 0
     var links: [NodeLink] = []
     var zone = ""
-    /// In the order of their times; those that were answered meanwhile too.
+    /// The stale reads in order of their timeouts, including those that have been answered.
     var replicaReads: [ReplicaRead] = []
-    /// Node ids in order, each with its place in `links`.
+    /// The nodes in order of ID, each with its index in `links`.
     var linkIndexes: [(node: NodeID, index: UInt32)] = []
     var batches: [RequestBatch] = []
     var freeBatches: [UInt32] = []
     /// Batches to hand out at the next flush, in order of filling.
     var readyBatches: [(link: UInt32, batch: UInt32, count: UInt32)] = []
-    /// Names this router in the numbers of writes; nil while not every node knows them.
+    /// Identifies this router in the numbers of writes; nil until the format version supports those.
     var name: UInt64?
-    /// The last write that was answered by each group, by the group's number.
+    /// The serial of the last write that each group has settled, indexed by group ID.
     var answered: [UInt32] = []
     /// Groups with writes that their former leader has not answered.
     var doubtful: Set<GroupID> = []
-    /// Tables that claim names and that a controller is asked about; and those that it did not know.
+    /// The claiming tables that a controller is being asked about, and those that turned out to be dropped.
     var askedTables: Set<TableID> = []
     var goneTables: Set<TableID> = []
-    /// The names of tables that have left the map. For look-up only.
+    /// The names of tables that have left the map. The dictionary is never iterated.
     var formerNames: [TableID: String] = [:]
-    /// The time of the step under way.
+    /// The time of the current call.
     var stepTime = Instant.origin
-    /// The attempts of operations that were retried, by their serial. For look-up only.
+    /// The attempts of retried operations, by serial. The dictionary is never iterated.
     var trails: [UInt64: OperationTrail] = [:]
     var slow: [SlotKey: SlowOperation] = [:]
-    /// Rises whenever an operation may be routed to another node than one before it.
+    /// Increases whenever an operation may be routed to another node than an earlier one on its key.
     var routeVersion: UInt64 = 1
 
     init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
 
-    /// Operations that are submitted from now on are tried for this long.
+    /// Sets the deadline of operations that are submitted from now on.
     mutating func setRequestDeadline(_ deadline: Nanoseconds) {
         tuning.requestDeadline = deadline
     }
 
-    /// What takes longer from now on has its way told; zero: nothing has.
+    /// Sets the latency above which an operation's attempts are recorded. Zero disables that.
     mutating func setSlowBound(_ bound: Nanoseconds) { tuning.slowAfter = bound }
 
-    /// All nodes know the numbers of writes. `name` is drawn at random.
+    /// Starts to number writes, once all nodes support that. `name` is a random ID of this run of the router.
     mutating func numberWrites(as name: UInt64) {
         if self.name == nil { self.name = name }
     }
 
     // MARK: Clients
 
-    /// A new client; its number is free for reuse after `closeClient`.
+    /// Registers a client and returns its number, which is reused after `closeClient`.
     mutating func openClient() -> UInt32 {
         var state = ClientState()
         state.isOpen = true
@@ -131,7 +129,7 @@ public struct RequestRouter {
         return UInt32(clients.count - 1)
     }
 
-    /// Forgets a client: what it had held is dropped, what was sent is left to its fate.
+    /// Forgets a client. Its held operations are dropped, and the responses to its sent ones will be ignored.
     mutating func closeClient(_ client: UInt32) {
         precondition(clients[Int(client)].isOpen)
         var index = clients[Int(client)].first
@@ -144,15 +142,14 @@ public struct RequestRouter {
         freeClients.append(client)
     }
 
-    /// Whether nothing of the client is sent or held.
+    /// Whether the client has no sent or held operation.
     func isIdle(_ client: UInt32) -> Bool {
         clients[Int(client)].first == PendingOperation.none
     }
 
     // MARK: Submitting
 
-    /// Takes over one operation. The bytes of `key` and `value` are copied before this returns. The
-    /// error, if any, is the answer: the operation was not taken.
+    /// Submits an operation, and copies `key` and `value`. A returned error means that it was not accepted.
     mutating func submit(
         _ code: OperationCode, flags: OperationFlags = [], expected: Sequencer? = nil,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
@@ -247,7 +244,7 @@ public struct RequestRouter {
         return nil
     }
 
-    /// For the operation that is being submitted.
+    /// Returns the number for the operation that is being submitted; nil unless it is a write and writes are numbered.
     private func number(for code: OperationCode, _ leader: GroupLeader?) -> RequestNumber? {
         guard let name, code.isWrite else { return nil }
         return RequestNumber(
@@ -257,12 +254,12 @@ public struct RequestRouter {
 
     // MARK: Frames
 
-    /// Whether `flush` has something to hand out.
+    /// Whether `flush` has a frame to send.
     var hasUnsent: Bool {
         !readyBatches.isEmpty || links.contains { $0.current != PendingOperation.none }
     }
 
-    /// Hands out the requests frames of this turn: the node, the frame's body, its operations.
+    /// Passes each request frame of this turn to `send`, with its node and its number of operations.
     mutating func flush(
         _ send: (_ node: NodeID, _ body: UnsafeRawBufferPointer, _ operations: Int) -> Void
     ) {

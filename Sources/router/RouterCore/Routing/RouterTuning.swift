@@ -2,14 +2,14 @@
 
 import KVBase
 
-/// What a router may hold and how long it tries.
+/// The limits on a router's pending operations, and its timeouts.
 public struct RouterTuning: Hashable, Sendable {
     /// How long an operation is tried before its client gets an error.
     public var requestDeadline = Nanoseconds.seconds(5)
-    /// Waits between two attempts of a held operation when nothing tells that the world changed.
+    /// The bounds of the backoff between attempts of a held operation, while routes do not change.
     var backoffMin = Nanoseconds.milliseconds(5)
     var backoffMax = Nanoseconds.milliseconds(50)
-    /// How long a replica is waited for when another one may answer as well.
+    /// How long the router waits for a replica before it asks another one.
     var replicaPatience = Nanoseconds.milliseconds(100)
     /// Until it is this old, an `ACKS ALL` write waits for its leader's response even if a successor reports the outcome.
     /// It exceeds the time that a leader transfer waits for such writes.
@@ -21,7 +21,7 @@ public struct RouterTuning: Hashable, Sendable {
     /// A requests frame is sent off and another one begun above this many bytes. With the largest
     /// operation behind it, it stays below `Limits.frameBytesMax`.
     public var frameBytesTarget = 4 << 20
-    /// What takes longer has its way told; zero: nothing has.
+    /// The attempts of an operation that takes longer are recorded for the slow log. Zero disables that.
     var slowAfter = Nanoseconds.zero
 }
 
@@ -37,7 +37,7 @@ public enum RetryReason: Int, Sendable, CaseIterable {
     case staleEpoch = 3
     /// The connection broke before a read was answered, or before a write left.
     case connectionLost = 4
-    /// The group has a new leader; in case of a write, one that knows that it never took effect.
+    /// The group has a new leader. For a write, that leader has reported that it never took effect.
     case leaderChanged = 5
     /// An earlier operation of the same client is held.
     case behindHeld = 6
@@ -58,7 +58,7 @@ public enum RetryReason: Int, Sendable, CaseIterable {
 
 /// What a router has counted since it started.
 public struct RouterCounters: Sendable {
-    /// Operations taken over from clients, retries not counted.
+    /// The operations accepted from clients, not counting retries.
     public internal(set) var submitted: UInt64 = 0
     /// Operations put into frames, retries counted.
     public internal(set) var sent: UInt64 = 0
@@ -67,10 +67,10 @@ public struct RouterCounters: Sendable {
     var operationsPerFrameMax: UInt64 = 0
     /// Operations answered with an error by the router itself: deadline, lost connection, overload.
     public internal(set) var failed: UInt64 = 0
-    /// Operations not taken over: too much unanswered in the router, or by one node.
+    /// The operations refused because too many bytes were pending in the router, or for one node.
     public internal(set) var refusedFull: UInt64 = 0
     public internal(set) var refusedNodeFull: UInt64 = 0
-    /// Answers that came after the client had been told something else.
+    /// The responses that arrived after the client had got an error or left.
     public internal(set) var lateResponses: UInt64 = 0
     /// Reads answered by any replica; writes answered when the leader alone had them, and when every voter had them.
     public internal(set) var staleReads: UInt64 = 0

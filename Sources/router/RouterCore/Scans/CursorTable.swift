@@ -2,8 +2,7 @@
 
 import KVBase
 
-/// Where the last pages of scans ended that `ScanCursor` has no number for. Holds a bounded number of them:
-/// the oldest is forgotten.
+/// Stores the scan positions that `ScanCursor` cannot encode. It is bounded, and evicts the oldest.
 struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
@@ -15,14 +14,14 @@ struct CursorTable: Sendable {
     private static let countMax = 65_536
     private static let bytesMax = 64 << 20
 
-    /// By number; these follow each other from `oldest` up to `next`.
+    /// The positions by cursor. The cursors are consecutive, from `oldest` up to `next`.
     private var entries: [UInt64: Entry] = [:]
     private var oldest: UInt64
     private var next: UInt64
     private var byteCount = 0
 
-    /// `first` is from 1 to 2^51, so that no number reaches those of `ScanCursor`. Routers choose it at random:
-    /// what one remembers is then unknown to others, and not another place.
+    /// `first` is from 1 to 2^51, below the numbers of `ScanCursor`. It is random, so that a cursor of one router is
+    /// unknown to the others instead of naming a wrong position.
     init(first: UInt64) {
         precondition((1...1 << 51).contains(first))
         oldest = first

@@ -7,10 +7,10 @@ import KVBase
 import QuorumCore
 import ShardCore
 
-/// One list command under way.
+/// Lists a key range of a table, by merging pages from its shards.
 ///
-/// Invariant: `records` are in order of key, and every record of the table up to the last of them
-/// that the query covers is among them; so after a change of the shards the walk goes on behind it.
+/// Invariant: `records` are in order of key, and include every matching record up to the last of them. So after a
+/// change of the shards, the walk continues after that record.
 struct ListWalk: Sendable {
     struct Query: Sendable {
         var table: Bytes
@@ -22,11 +22,11 @@ struct ListWalk: Sendable {
         var limit = Limits.listPageDefault
         var bytesMax = Limits.listPageBytesMax
         var isCountOnly = false
-        /// With `isCountOnly` and no bounds: leaders are asked with `ListRequest.isRoutedCount`.
+        /// Leaders are asked with `ListRequest.isRoutedCount`. It applies only with `isCountOnly` and no bounds.
         var isRoutedCount = false
-        /// Values and sequencers are left out. For a list of one record.
+        /// Omits values and sequencers. It is meant for a list of one record.
         var isKeyOnly = false
-        /// Else values are left out, where nodes know how.
+        /// If false, nodes that support it omit the values.
         var hasValues = true
         var isQuorum = false
 
@@ -35,13 +35,13 @@ struct ListWalk: Sendable {
 
     /// One page to ask for.
     struct Request: Sendable {
-        /// To be given back with the page.
+        /// The caller must pass this to `receive` with the page.
         var source: UInt32
         var table: TableID
         /// The location of the first part. The request names all of them.
         var location: ShardLocation
         var page: ListRequest
-        /// To be asked of the shard's owners instead, where they have no leader.
+        /// Set for a quorum table: the request to send to the shard's owners instead.
         var ownersPage: PageRequest?
     }
 
@@ -49,7 +49,7 @@ struct ListWalk: Sendable {
     private struct Source {
         var group: GroupID
         var parts: [ListRequest.Part]
-        /// The routed keys of its only shard, where that has no leader.
+        /// For a quorum table, the routed keys of the source's only shard.
         var range: KeyRange?
         var buffer: [ListedRecord] = []
         var next = 0
@@ -64,14 +64,14 @@ struct ListWalk: Sendable {
     private(set) var records: [ListedRecord] = []
     /// Records found; equals `records.count` unless only the count was asked for.
     private(set) var count: UInt64 = 0
-    /// There may be records behind the last one.
+    /// More records may follow the last one.
     private(set) var hasMore = false
-    /// Requests whose page has not come.
+    /// The number of outstanding page requests.
     private(set) var asked = 0
     /// Raised by `restart`, so that pages of an older plan can be told apart.
     private(set) var plan: UInt32 = 0
 
-    /// Plans recreated before the walk gives up: shards do not change that often.
+    /// The walk fails after this many restarts, since shards should not change that often.
     private static let restartsMax = 200
 
     private var restarts = 0
@@ -81,11 +81,11 @@ struct ListWalk: Sendable {
     private var partitioning = Partitioning.range
     private var table = TableID.none
     private var sources: [Source] = []
-    /// RANGE: the asked shard, and where it ends.
+    /// For a RANGE table, the shard that is being read, and its end key.
     private var shard = ShardID.none
     private var shardEnd: Bytes?
 
-    /// `previous`: the walk before of the same command, of which pages may still come.
+    /// `previous` is the same command's preceding walk, whose pages may still arrive.
     init(_ query: Query, after previous: ListWalk? = nil) {
         self.query = query
         plan = (previous?.plan ?? 0) &+ 1
@@ -93,7 +93,7 @@ struct ListWalk: Sendable {
         isExclusive = query.isFromExclusive
     }
 
-    /// The first requests. Empty: the walk is over, since the table is not there.
+    /// Returns the first requests; none if the table does not exist, which ends the walk.
     mutating func start(_ map: ClusterMap) -> [Request] {
         guard query.limit > 0, let named = query.table.withUnsafeBytes({ map.table(named: $0) })
         else { return [] }
@@ -108,8 +108,7 @@ struct ListWalk: Sendable {
         return askSources()
     }
 
-    /// Plans again after the shards changed, with pages of the old plan ignored. Nil: it changes
-    /// too often.
+    /// Plans again after the shards have changed, and ignores pages of the old plan. Returns nil after too many restarts.
     mutating func restart(_ map: ClusterMap) -> [Request]? {
         guard restarts < Self.restartsMax else { return nil }
         restarts += 1
@@ -123,8 +122,7 @@ struct ListWalk: Sendable {
         return start(map)
     }
 
-    /// Takes a page; returns what to ask next. The walk is over when nothing is returned and
-    /// `asked` is zero.
+    /// Handles a page and returns the next requests. The walk is over if there are none and `asked` is zero.
     mutating func receive(source: UInt32, _ page: ListPage, _ map: ClusterMap) -> [Request] {
         precondition(asked > 0)
         asked -= 1
@@ -141,7 +139,7 @@ struct ListWalk: Sendable {
         partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
     }
 
-    /// The records of a walk that is over, which it has no more.
+    /// Removes and returns the records of a finished walk.
     mutating func takeRecords() -> [ListedRecord] {
         defer { records = [] }
         return records
@@ -229,7 +227,7 @@ struct ListWalk: Sendable {
         return isFull ? [] : askSources()
     }
 
-    /// Moves records over in order, as long as no source that is not at its end is empty.
+    /// Moves records from the sources to the result in key order, until an unfinished source has none buffered.
     private mutating func merge() {
         while !isFull {
             var lowest: Int?
@@ -276,7 +274,7 @@ struct ListWalk: Sendable {
             ownersPage: source.range.map { ownersPage(of: source, in: $0) })
     }
 
-    /// The sources share what is wanted: one that has more of it is asked again.
+    /// Returns the request for a source's share of the wanted records. A source that has more is asked again.
     private func ownersPage(of source: Source, in range: KeyRange) -> PageRequest {
         let left = query.isCountOnly ? Limits.listPageMax : query.limit - records.count
         let limit = query.isCountOnly ? left : 2 * left / sources.count + Self.ownersRecordsMin
@@ -292,12 +290,11 @@ struct ListWalk: Sendable {
             withValues: query.hasValues && !query.isCountOnly && !query.isKeyOnly)
     }
 
-    /// A shard is asked for so much at least: deleted records count.
+    /// The fewest records to request from a shard of a quorum table, whose tombstones count against the limit.
     private static let ownersRecordsMin = 8
     private static let ownersBytesMin = 64 << 10
 
-    /// What the owners of a shard without a leader hold, as a leader would say it. `end`: the routed key up to which they
-    /// tell.
+    /// Converts a page of a quorum table into the form that a leader sends. `end` is the routed key that it covers up to.
     func page(of entries: [RecordPage.Entry], end: Bytes?) -> ListPage {
         let prefixBytes = 2
         var records: [ListedRecord] = []

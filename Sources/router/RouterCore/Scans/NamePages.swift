@@ -15,14 +15,14 @@ extension ListedRecord {
         }
     }
 
-    /// A record without any value was made of the map.
+    /// The type of the key. A record without any value represents a table from the map.
     var kind: ValueKind {
         value.first.flatMap { ValueKind(rawValue: ($0 & StoredValue.kindBits) >> 2) } ?? .table
     }
 }
 
 extension RequestRouter {
-    /// Whether a listed name is still to be given back by a table that was dropped.
+    /// Whether a listed key is only the claim of a dropped table, which has yet to be released.
     func isGone(_ record: ListedRecord) -> Bool {
         guard let table = record.claimant, map.tables[table] == nil else { return false }
         return formerNames[table] != nil || goneTables.contains(table)
@@ -30,7 +30,7 @@ extension RequestRouter {
 }
 
 extension ClusterMap {
-    /// What `query` finds while there is no table of names: tables.
+    /// Returns the result of `query` while `_keys` does not exist, when the only keys are the tables of the map.
     func listTables(
         for query: ListWalk.Query
     ) -> (records: [ListedRecord], hasMore: Bool) {
@@ -48,21 +48,21 @@ extension ClusterMap {
 
 /// A paginated search for Redis keys that match a pattern.
 struct KeySearch: Sendable {
-    /// Most bytes of a page: names only, so that few have as many.
+    /// The size limit of a page. Pages have no values, so few reach it.
     private static let pageBytesMax = 8 << 20
 
     private let pattern: GlobPattern
     private let isCountOnly: Bool
-    /// Found so far.
+    /// The number of matching keys so far.
     private(set) var count = 0
-    /// Empty when they are only counted.
+    /// The matching keys; empty if they are only counted.
     private(set) var names: [Bytes] = []
     /// The total size of the names found.
     private(set) var byteCount = 0
-    /// The next page.
+    /// The query for the next page.
     private(set) var query: ListWalk.Query
 
-    /// `beginning`: the common prefix of all visible keys.
+    /// `prefix` is the common prefix of all keys that the user may read.
     init(
         _ pattern: GlobPattern, in database: DatabaseID = .zero, within beginning: Bytes = [],
         isCountOnly: Bool = false

@@ -9,15 +9,14 @@ import ShardCore
 struct RecordSample: Sendable {
     private static let stretch = Limits.listPageMax
 
-    /// How many; when negative, some may come more than once.
+    /// The number of records to draw. A negative count allows repeats.
     private let count: Int
-    /// What the keys of all records begin with that may be chosen.
+    /// The prefix that the keys of all eligible records have.
     private let beginning: Bytes
-    /// The stretch to look at.
+    /// The range of records to draw from.
     private(set) var query: ListWalk.Query
 
-    /// `table`: nil when there is none of that name. `limit`: most records that are answered. `beginning`: of the keys
-    /// that may be chosen.
+    /// `table` is nil if none has that name. `limit` is the most records in the reply, and `prefix` that of the eligible keys.
     init(
         _ count: Int, of name: Bytes, _ table: ClusterMap.NamedTable?, hasValues: Bool, limit: Int,
         within beginning: Bytes = [], _ generator: inout SeededRandom
@@ -35,7 +34,7 @@ struct RecordSample: Sendable {
         }
     }
 
-    /// The start of any shard. Of a HASH table they are no places among the keys.
+    /// Returns the start key of a random shard. The bounds of a HASH table's shards are not keys, so they are not used.
     private static func start(
         in table: ClusterMap.NamedTable, _ generator: inout SeededRandom
     ) -> Bytes {
@@ -58,7 +57,7 @@ struct RecordSample: Sendable {
         return true
     }
 
-    /// Takes what `query` found. Nil: look again, from the first record on.
+    /// Draws from the records that `query` found. Returns nil if the caller must list again, from the first record.
     mutating func receive(
         _ records: [ListedRecord], _ generator: inout SeededRandom
     ) -> [ListedRecord]? {

@@ -2,16 +2,15 @@
 
 import KVBase
 
-/// The way to a position among sorted keys, as a number that any router reads alike. A key may have a
-/// mebibyte, so bytes that all keys at a position have in common are not in the number: the reader
-/// takes them from a key that is there (`ScanPage`).
+/// Encodes a position among sorted keys as a number that any router can decode. A key may have a mebibyte, so bytes
+/// that all keys at that position share are left out, and `ScanPage` restores them from an existing key.
 ///
-/// The number is below 2^53, since some clients keep cursors as floating-point numbers, and at least
-/// 2^52, which sets it apart from the cursors of 0.1: those counted from 1.
+/// The number is below 2^53, since some clients store cursors as floating-point numbers. It is at least 2^52, which
+/// distinguishes it from the cursors of release 0.1, which counted from 1.
 struct ScanCursor: Sendable {
     enum Step: Hashable, Sendable {
         case byte(UInt8)
-        /// As many bytes as all keys have in common that begin with the bytes so far; at least one.
+        /// Skips this many bytes, at least one, which all keys with the prefix so far share.
         case shared(Int)
     }
 
@@ -24,8 +23,8 @@ struct ScanCursor: Sendable {
         Bytes("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_:./ ".utf8),
         Bytes(0...255),
     ]
-    /// Behind the bytes come so many symbols for short shared parts, by alphabet, then those for a longer
-    /// one and for a byte of the next alphabet.
+    /// For each alphabet, the number of symbols for short shared parts. They follow the symbols for bytes, and precede
+    /// those for a longer part and for a byte of the next alphabet.
     private static let shortParts = [0, 8, 0]
     private static let mediumPart: UInt64 = 64
     private static let longPart = UInt64(Limits.keyBytesMax)
@@ -40,7 +39,7 @@ struct ScanCursor: Sendable {
 
     // MARK: Writing
 
-    /// False when there is no room: the cursor is of no use then.
+    /// Appends a step. Returns false if the number overflows, which makes the cursor unusable.
     mutating func append(_ step: Step) -> Bool {
         switch step {
         case .byte(let byte):
@@ -76,7 +75,7 @@ struct ScanCursor: Sendable {
 
     // MARK: Reading
 
-    /// The steps behind a client's number; nil when no router of this kind gave it out.
+    /// Decodes a client's cursor; nil if the number is not in this encoding.
     static func steps(of number: UInt64) -> [Step]? {
         guard number >= mark, number < 2 * mark else { return nil }
         var rest = number - mark
@@ -112,7 +111,7 @@ struct ScanCursor: Sendable {
 
     // MARK: Symbols
 
-    /// The end, the bytes, the shared parts, and the way to the next alphabet, which the last has not.
+    /// The number of symbols in an alphabet: the end, bytes, shared parts and, except in the last, the escape to the next.
     private static func radix(of alphabet: Int) -> UInt64 {
         UInt64(alphabets[alphabet].count + shortParts[alphabet])
             + (alphabet == alphabets.count - 1 ? 2 : 3)

@@ -19,7 +19,7 @@ private struct RunningScan {
     let slot: UInt32
     let format: ScanReply
     var walk: ListWalk
-    /// Taken out while it runs, so that its buffers are not copied.
+    /// The next step. It is removed while it runs, so that its buffers are not copied.
     var step: Step?
     /// The rest of a reply that is written in parts.
     var unsent: (records: [ListedRecord], next: Int)?
@@ -64,7 +64,7 @@ final class ScanExecutor {
 
     // MARK: Starting
 
-    /// `table`: nil to scan the keys that the user may read.
+    /// Starts a scan of `table`, or of the keys that the user may read if that is nil.
     func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
         let name = table ?? keyspace.database.encodedTableName
         let isRestricted = table == nil && !connection.isFree
@@ -138,8 +138,7 @@ final class ScanExecutor {
         advance()
     }
 
-    /// A page of a quorum table asks each virtual range: so it has a few records of each, whatever
-    /// COUNT says.
+    /// The smallest page of a quorum table. Each page asks every virtual range, so it takes a few records of each.
     private func pageSizeMin(_ table: Bytes) -> Int {
         guard let table = table.withUnsafeBytes({ router.core.map.table(named: $0) })?.table,
             table.quorum != nil, case .hash(let ranges, _) = table.partitioning
@@ -254,7 +253,7 @@ final class ScanExecutor {
 
     private var isOfKeys: Bool { running!.walk.query.table == keyspace.database.encodedTableName }
 
-    /// The only keys are then the tables of the map.
+    /// Whether keys are scanned although `_keys` does not exist. The only keys are then the tables of the map.
     private var lacksKeyspaceTable: Bool {
         isOfKeys && keyspace.database.hasTables && keyspace.keyRoute(.noBytes) == nil
     }
@@ -408,10 +407,10 @@ extension Router {
 }
 
 extension ListWalk {
-    /// The plan and the source of a page, in the 32 bits of a destination's part.
+    /// Packs the plan and the source of a page into the 32 bits of `Destination.part`.
     func part(source: UInt32) -> UInt32 { (plan & 0xFFF) << 20 | source }
 
-    /// Nil for a page of an earlier plan.
+    /// Unpacks the source of a page; nil if the page belongs to an earlier plan.
     func source(ofPart part: UInt32) -> UInt32? {
         part >> 20 == plan & 0xFFF ? part & 0xFFFFF : nil
     }

@@ -3,26 +3,24 @@
 import KVBase
 import ShardCore
 
-/// Finds the position that a cursor names, reads on from there and names the position where the page ends. Any
-/// router can go on there, but behind a page without such a position, whose end is remembered.
+/// Produces one page of a scan: resolves the cursor, reads from there, and encodes where the page ends. Any router can
+/// continue from that cursor, unless the position could not be encoded and is stored in `CursorTable`.
 ///
-/// Every key that exists from the first page to the last is on one of them. A cursor leaves out bytes
-/// that all keys of a kind have in common; that is looked up while the scan goes on, so it holds for each
-/// key that was there before. Should the first key of the kind differ later on, then no such key is
-/// below it: what is skipped is newer than the scan, and at worst keys are shown twice.
+/// Every key that exists throughout a scan is returned. The bytes that a cursor omits are looked up in the first key
+/// with its prefix. If that key changes meanwhile, only keys newer than the scan can be skipped, and at worst some are
+/// returned twice.
 struct ScanPage: Sendable {
     enum Step: Sendable {
-        /// The records of this list are to be given to `receive`.
+        /// The caller must run this query, and pass its records to `receive`.
         case ask(ListWalk.Query)
         /// The page, and the cursor of the next one; 0 at the end.
         case answer([ListedRecord], cursor: UInt64)
     }
 
-    /// The first key from a position on must be asked for.
+    /// Thrown when the first key at or after `position` must be read before the work can continue.
     private struct Unknown: Error { var position: Bytes }
 
-    /// What a page may grow to while it looks for an end that a number can name; as many records, or ten times
-    /// those that were asked for.
+    /// A page may grow to this many records, or ten times its count, while it looks for an end that a cursor can encode.
     private static let recordsMax = 1_000
     private static let bytesMax = 8 << 20
 
@@ -40,11 +38,10 @@ struct ScanPage: Sendable {
     /// Where reading continues, if hidden keys follow the last record.
     private var continuation: (key: Bytes, isExclusive: Bool)?
     private var hiddenCount = 0
-    /// The record that has least in common with the one before it: the position there is the shortest.
+    /// The record with the shortest common prefix with its predecessor, before which a cursor is shortest.
     private var narrowest = (end: 0, common: Int.max)
 
-    /// Nil for a number that is no cursor. A page has `count` records, or more when it cannot end there. `start`: where
-    /// the first page begins.
+    /// Fails for an invalid cursor. A page has `count` records, or more if it cannot end there. The first begins at `start`.
     init?(
         table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable
     ) {
@@ -57,7 +54,7 @@ struct ScanPage: Sendable {
         self.steps = steps
     }
 
-    /// What to do next. `cursors` remembers the end of the page if it must.
+    /// Returns the next step. The end of the page is stored in `cursors` if it cannot be encoded.
     mutating func next(_ cursors: inout CursorTable) -> Step {
         do throws(Unknown) {
             return try advance(&cursors)
@@ -71,7 +68,7 @@ struct ScanPage: Sendable {
         }
     }
 
-    /// Takes what was asked for last.
+    /// Handles the records of the last query.
     mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
         if let asked {
             firstKeys[asked] = .some(found.first?.key)
@@ -160,13 +157,13 @@ struct ScanPage: Sendable {
         return position
     }
 
-    /// The shortest place behind record `end - 1` and not behind the next one.
+    /// Returns the shortest position that is after record `end - 1` and not after the next one.
     private func boundary(before end: Int) -> Bytes {
         let (left, right) = (records[end - 1].key, records[end].key)
         return Bytes(right[...Self.common(left, right)])
     }
 
-    /// A number for the position `target`; nil when there is none.
+    /// Encodes the position `target` as a cursor; nil if it does not fit.
     private func cursor(to target: Bytes) throws(Unknown) -> UInt64? {
         // What the cursor before this page left out can be left out again, after one look.
         if !steps.isEmpty, let cursor = try cursor(of: target, like: steps) { return cursor }
@@ -258,7 +255,7 @@ struct ScanPage: Sendable {
         return count
     }
 
-    /// The first place behind all keys that begin with `prefix`; nil when that is the end.
+    /// Returns the first position after all keys that begin with `prefix`; nil if there is none.
     static func successor(_ prefix: ArraySlice<UInt8>) -> Bytes? {
         guard let last = prefix.lastIndex(where: { $0 < 0xFF }) else { return nil }
         return prefix[..<last] + [prefix[last] + 1]

@@ -157,7 +157,7 @@ struct ClientCommands {
         pipeline.reply { $0.bulk(lines.joined()) }
     }
 
-    /// Nil after an error reply.
+    /// Parses the filter options of a command. Returns nil after an error reply.
     private func readFilter(_ command: ParsedCommand) -> ClientFilter? {
         do throws(DatabaseError) {
             return try ClientFilter(command, from: 2)
@@ -186,7 +186,7 @@ struct ClientCommands {
 
     // MARK: Ends
 
-    /// CLIENT KILL address, or with options.
+    /// Runs CLIENT KILL, in the form with an address or in that with options.
     fileprivate func killClients(_ command: ParsedCommand) {
         var found: [ClientSession]
         if command.count == 3 {
@@ -235,7 +235,7 @@ struct ClientCommands {
         pipeline.reply { $0.ok() }
     }
 
-    /// A client that believed tracking to be on would keep serving stale values from its cache.
+    /// Runs CLIENT TRACKING. It cannot be turned on, since the client would then serve stale values from its cache.
     fileprivate func switchTracking(_ command: ParsedCommand) {
         if command.argument(2, is: "OFF") { pipeline.reply { $0.ok() } } else { refuseTracking() }
     }
@@ -259,7 +259,7 @@ extension ClientSession {
         (connection.transport.localAddress ?? router.host.localAddress).description
     }
 
-    /// In seconds.
+    /// The age of the connection, in seconds.
     fileprivate var age: UInt64 { (router.now - connection.openedAt).count / 1_000_000_000 }
 
     /// The line for CLIENT LIST. Its fields are those of Redis, since libraries fail on unknown or missing ones.
@@ -287,7 +287,7 @@ extension ClientSession {
         return fields.map { "\($0.0)=\($0.1)" }.joined(separator: " ")
     }
 
-    /// CLIENT INFO omits these fields, since some libraries fail on them.
+    /// The traffic fields of CLIENT LIST. CLIENT INFO omits them, since some libraries fail on them.
     fileprivate var totals: String {
         "tot-net-in=\(connection.profile.receivedBytes) tot-net-out=\(connection.profile.sentBytes) tot-cmds=\(connection.profile.commandCount)"
     }

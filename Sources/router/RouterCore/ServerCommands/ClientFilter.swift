@@ -8,7 +8,7 @@ struct ClientFilter: Equatable {
     private(set) var address: String?
     private(set) var localAddress: String?
     private(set) var user: String?
-    /// In lower case. Every connection is `normal` or `pubsub`.
+    /// The client type in lower case. Every connection is `normal` or `pubsub`.
     private(set) var type: String?
     private(set) var ageMin: UInt64 = 0
     private(set) var skipsAsker = true
@@ -60,7 +60,7 @@ struct ClientFilter: Equatable {
 
     private static var syntaxError: DatabaseError { DatabaseError(.invalidRequest, "syntax error") }
 
-    /// `age` in seconds.
+    /// Whether a client matches the filter. `age` is in seconds.
     func includes(
         id: UInt64, user: String, address: String, localAddress: String, age: UInt64,
         isSubscribed: Bool = false

@@ -61,8 +61,7 @@ struct ConnectionCommands {
     let pubSub: PubSubExecutor?
     let authenticator: Authenticator
 
-    /// The newest Redis version that has no form of these commands which is missing here, for clients that
-    /// look at it.
+    /// The version reported to clients: the newest Redis of which the supported commands lack no form.
     static let compatibleVersion = "7.2.0"
 
     fileprivate func ping(_ command: ParsedCommand) {
@@ -100,7 +99,7 @@ struct ConnectionCommands {
 
     // MARK: Greeting
 
-    /// Changes nothing unless all arguments are valid.
+    /// Runs HELLO, which changes nothing unless all arguments are valid.
     fileprivate func greet(_ command: ParsedCommand) {
         func refuse(_ message: String) { pipeline.reply(DatabaseError(.invalidRequest, message)) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }
@@ -174,8 +173,7 @@ struct ConnectionCommands {
 
     // MARK: Password
 
-    /// Libraries send a configured user even where no password is needed, so only a password without a user is an
-    /// error there.
+    /// Runs AUTH. Libraries send a user even where no password is needed, so only a password without a user is an error there.
     fileprivate func authenticate(_ command: ParsedCommand) {
         guard command.count <= 3 else { return pipeline.reply(.syntax) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }

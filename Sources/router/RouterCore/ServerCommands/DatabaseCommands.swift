@@ -90,7 +90,7 @@ final class DatabaseCommands {
 
     // MARK: Hash slots
 
-    /// False after an error reply.
+    /// Whether the keys share a hash slot, where the database is sharded. If not, this replies with an error.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil,
             keyspace.isSharded
@@ -98,7 +98,7 @@ final class DatabaseCommands {
         return admits(Self.slots(of: command, id))
     }
 
-    /// For EXEC. False after an error reply, which ends the transaction.
+    /// Whether the keys of EXEC share a database and, if it is sharded, a hash slot. If not, this fails the transaction.
     func admitsTransaction() -> Bool {
         let watched = transaction.watched
         guard watched.allSatisfy({ $0.database == keyspace.database }) else {

@@ -78,7 +78,7 @@ struct HelpCommands {
 
     // MARK: For programs
 
-    /// False after an error reply. Each name has a long reply, so thousands of repeats would delay other clients.
+    /// Limits the number of names, with an error reply. Each has a long reply, so thousands would delay other clients.
     fileprivate func checkNames(_ command: ParsedCommand) -> Bool {
         let (count, most) = (command.count - 2, CommandTable.specs.count)
         guard count > most else { return true }
@@ -97,7 +97,7 @@ struct HelpCommands {
         }
     }
 
-    /// Name, arity, flags, first key, last key, step, categories, tips, key specs, subcommands.
+    /// Writes a command's name, arity, flags, first key, last key, step, categories, tips, key specs and subcommands.
     private static func write(_ spec: CommandSpec, _ writer: inout RESPWriter) {
         writer.array(count: 10)
         writer.bulk(spec.name)
@@ -154,7 +154,7 @@ struct HelpCommands {
         return CommandTable.specs.filter { pattern.matches(Bytes($0.name.utf8)) }
     }
 
-    /// Redis's words for what is done with a name.
+    /// The flags by which Redis describes how a command uses a key.
     private static let flags: [(right: TablePermissions, name: String)] = [
         (.read, "access"), (.write, "update"), (.create, "insert"), (.drop, "delete"),
     ]
@@ -217,7 +217,7 @@ struct HelpCommands {
         }
     }
 
-    /// CLIENT HELP and the like.
+    /// Runs the HELP subcommand of a command such as CLIENT.
     func listSubcommands(_ command: ParsedCommand) {
         let spec = CommandTable.find(command[0])!.spec
         replyLines(

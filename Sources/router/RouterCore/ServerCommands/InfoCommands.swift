@@ -28,7 +28,7 @@ extension CommandTable {
 /// One part of INFO.
 private struct InfoSection: Sendable {
     var name: String
-    /// It is included when no section is named.
+    /// The section is included when INFO names none.
     var isDefault = true
     var countsKeys = false
     var lines: @Sendable (InfoCommands) -> [(String, String)]
@@ -94,7 +94,7 @@ final class InfoCommands {
         (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
     }
 
-    /// A count would reveal keys that the user may not read. Operators see the same in `kvctl database list`.
+    /// Whether the user may see key counts, which would reveal keys that it may not read. `kvctl database list` shows them too.
     private var maySeeKeyCounts: Bool { connection.hasEverywhere(.read) || connection.has(.viewer) }
 
     /// Counts only the keys and tables that the user may read.
@@ -123,7 +123,7 @@ final class InfoCommands {
         return lines
     }
 
-    /// A table's name without the characters that part lines of INFO, which stand as `%3A`.
+    /// Returns a table's name with the separators of INFO percent-encoded, as in `%3A`.
     private static func infoName(_ name: String) -> String {
         var text = ""
         for character in name {
@@ -219,7 +219,7 @@ extension Router {
         ]
     }
 
-    /// By command, and then by kind of operation, as in earlier releases. GET takes the place of its kind.
+    /// The statistics by command, and then by kind of operation, as in earlier releases. GET replaces the kind `get`.
     fileprivate var commandInfo: [(String, String)] {
         let kinds = OperationClass.allCases.map { (name: $0.name, totals: totals(of: $0)) }
             .filter { $0.totals.calls > 0 }

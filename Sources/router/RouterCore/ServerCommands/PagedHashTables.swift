@@ -27,7 +27,7 @@ final class PagedHashTables {
         keyspace.database.hasTables && evaluation.canReadPages && Limits.isValidTableName(name)
     }
 
-    /// For the deferred barrier in `slot`, which fails with `refusal` if there is no such hash.
+    /// Checks that the key is such a hash, on behalf of the deferred barrier in `slot`. Otherwise `completion` gets `refusal`.
     func find(
         _ name: Bytes, slot: UInt32, otherwise refusal: DatabaseError,
         _ completion: @escaping Completion

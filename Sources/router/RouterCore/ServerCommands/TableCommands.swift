@@ -244,7 +244,7 @@ final class TableCommands {
         }
     }
 
-    /// One request to the controller, with nothing else on this connection until `completion` has ended the slot.
+    /// Sends one request to the controller. The connection runs nothing else until `completion` has finished the slot.
     private func ask(
         _ command: ParsedCommand, _ id: CommandID, _ request: TableRequest,
         _ completion: @escaping (_ slot: UInt32, DatabaseError?) -> Void
@@ -336,7 +336,7 @@ extension RESPWriter {
 }
 
 extension QuorumTableOptions {
-    /// Reads the option of KV.CREATE at `position` if it is one of these: how many arguments it has.
+    /// Parses a quorum option of KV.CREATE at `position`. Returns its number of arguments, or 0 for any other option.
     fileprivate mutating func read(_ command: ParsedCommand, at position: Int) throws(DatabaseError)
         -> Int
     {
@@ -376,7 +376,7 @@ extension QuorumPolicy {
 }
 
 extension RESPWriter {
-    /// What KV.DESCRIBE tells of a quorum table: `QuorumPolicy.pairCount` pairs.
+    /// Writes the properties of a quorum table for KV.DESCRIBE, which are `QuorumPolicy.pairCount` pairs.
     fileprivate mutating func pairs(of policy: QuorumPolicy) {
         bulk("consistency")
         bulk("QUORUM")

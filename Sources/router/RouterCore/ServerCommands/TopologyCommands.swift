@@ -73,8 +73,7 @@ struct TopologyCommands {
     let pipeline: Pipeline
     let responses: ResponseHandler
 
-    /// A write is answered when a majority has it on disk, or as many as its table says. The count is that of the table
-    /// with the fewest, so that it holds for every write.
+    /// The number of followers that are known to have every acknowledged write, by the table that requires the fewest.
     fileprivate var replicasBeyondOne: Int64 {
         guard !responses.hasUnconfirmedWrite else { return 0 }
         let counts = router.core.map.activeTables.lazy.map(\.table).map { table in
@@ -83,7 +82,7 @@ struct TopologyCommands {
         return Int64(counts.min() ?? 0)
     }
 
-    /// False after an error reply.
+    /// Validates the arguments of WAIT or WAITAOF. Returns false after an error reply.
     fileprivate func checkWait(_ command: ParsedCommand) -> Bool {
         let isNumber = (1..<command.count).allSatisfy { (command.integer($0) ?? -1) >= 0 }
         if !isNumber {

@@ -62,7 +62,7 @@ private struct ShownUser {
     var name: String
     var isEnabled: Bool
     var passwordCount: Int
-    /// Needs none.
+    /// The user needs no password.
     var isOpen: Bool
     var rules: [AccessRule]
 
@@ -82,9 +82,9 @@ private struct ShownUser {
         }.joined(separator: " ")
     }
 
-    /// Names decide, not commands.
+    /// Every user may run all commands, because permissions apply to keys.
     static let commands = "+@all"
-    /// In the place of a password, or of its hash.
+    /// The text that ACL shows instead of a password or its hash.
     static let hidden = "(hidden)"
 
     var line: String {
@@ -100,7 +100,7 @@ struct UserCommands {
     let connection: Connection
     let pipeline: Pipeline
 
-    /// Sorted by name. A user without a role sees only itself.
+    /// The users that the client may see, sorted by name. A user without a role sees only itself.
     fileprivate var knownUsers: [ShownUser] {
         let access = router.access
         var users = access.state.users.map {

@@ -3,7 +3,8 @@
 import KVBase
 
 struct ClientProfile {
-    /// A name may be as long as a command, and usage reports and the slow log hold hundreds of them.
+    /// The part of a name that usage reports and the slow log retain. They hold hundreds, and a name may be as long as
+    /// a command.
     private static let shortNameBytesMax = 128
 
     /// Set by `UsageRecorder.rename`, since usage is attributed to it.

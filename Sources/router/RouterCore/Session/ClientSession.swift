@@ -33,7 +33,7 @@ public final class ClientSession {
 
     private var reader = CommandReader()
     // These never call back into the session, so accesses cannot overlap.
-    /// Follows the input in `reader`.
+    /// The input that arrived during a wait, which follows that in `reader`.
     @exclusivity(unchecked) private var heldInput = HeldInput()
     @exclusivity(unchecked) private var quotaGate = QuotaGate()
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
@@ -78,7 +78,7 @@ public final class ClientSession {
     var isBlocked: Bool { executors.existing.programs?.isWaitingForWrite ?? false }
     var isSubscribed: Bool { executors.existing.pubSub?.isSubscribed ?? false }
 
-    /// What must hold at the end of every turn.
+    /// A description of an invariant that is violated at the end of a turn, or nil.
     var violatedInvariant: String? {
         if connection.account != nil, connection.authentication.isLoginPending {
             return "a user has a pending login"
@@ -92,7 +92,7 @@ public final class ClientSession {
 
     // MARK: Transport events
 
-    /// `fillsBuffer`: the read was cut short by the size of its buffer.
+    /// Handles bytes from the client. `fillsBuffer` means that the read was cut short by the size of its buffer.
     public func receive(_ bytes: UnsafeRawBufferPointer, fillsBuffer: Bool) {
         // Reading is paused in every other mode, unless the connection is closing.
         guard pipeline.mode == .open || heldInput.isCollecting && pipeline.mode != .closing else {
@@ -124,7 +124,7 @@ public final class ClientSession {
 
     public func transportDidDrain() { if pipeline.mode == .congested { pipeline.markResumable() } }
 
-    /// Call at the end of the input.
+    /// Reads no more, and closes once all complete commands are answered. Call at the end of the input.
     public func drain() { pipeline.drain() }
 
     /// Must be called exactly once, whichever side closed.
@@ -334,7 +334,7 @@ public final class ClientSession {
         updateReading()
     }
 
-    /// For a shutdown. A busy connection closes with its next data reply instead, in `flush`.
+    /// Closes an idle connection during a shutdown. A busy one closes with its next data reply instead, in `flush`.
     func closeIfIdle() { if reader.bufferedBytes == 0 { pipeline.closeIfIdle() } }
 
     func enforceDeadlines(interval: Nanoseconds, wallClock: UInt64) {

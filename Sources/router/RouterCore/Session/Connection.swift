@@ -8,12 +8,12 @@ import WireProtocol
 
 /// The client at the other end of a transport: who it is, and what it is permitted to do.
 final class Connection {
-    /// The cycle ends when the session closes. An `unowned` reference would be counted at each use.
+    /// A strong reference, whose cycle ends when the session closes. An `unowned` one would be counted at each use.
     let router: Router
     let transport: any ClientTransport
-    /// Its number in `RequestRouter`, which reuses it.
+    /// The client's number in `RequestRouter`, which reuses it.
     let client: UInt32
-    /// Its number for CLIENT ID, which is never reused.
+    /// The client's number for CLIENT ID, which is never reused.
     let serial: UInt64
     let openedAt: Instant
     @exclusivity(unchecked) var authentication = Authentication()
@@ -76,7 +76,7 @@ final class Connection {
         recordRefusal(.handshake, reason.message)
     }
 
-    /// `why` must not contain keys, which may be personal data.
+    /// Counts and logs a refusal. `why` must not contain keys, which may be personal data.
     func recordRefusal(
         _ reason: AccessRefusal, _ why: String, user: String? = nil, file: StaticString = #fileID,
         line: UInt = #line
@@ -98,7 +98,7 @@ final class Connection {
     /// Whether its user has at least that role.
     func has(_ role: OperatorRole) -> Bool { account?.role.map { $0 >= role } ?? false }
 
-    /// Does not cover the variants of a data command, which the dispatcher checks.
+    /// Returns the permission that the client lacks for a command, if any. The dispatcher checks variants separately.
     func denial(of command: ParsedCommand, _ id: CommandID) -> Denial? {
         switch id.definition.spec.access {
         case .nothing, .allNames, .clients: return nil
@@ -127,7 +127,7 @@ final class Connection {
         isFree || account?.permissions.everywhere.isSuperset(of: wanted) == true
     }
 
-    /// For a command that was accepted earlier, and is about to be sent again or to continue.
+    /// Like `denial`, including variants, for a command that was accepted earlier and is about to be resent or to continue.
     func currentDenial(of command: ParsedCommand) -> Denial? {
         guard let id = CommandTable.find(command) else { return nil }
         if let denial = self.denial(of: command, id) { return denial }

@@ -6,7 +6,7 @@ import RESP
 struct DeferredCommand {
     private static let attemptsMax = 3
 
-    /// Encoded; empty for none.
+    /// The command, encoded in RESP; empty if there is none.
     private(set) var command: Bytes = []
     /// When it began to wait for a table, which counts towards its latency.
     private(set) var waitingSince: Instant?
@@ -14,9 +14,9 @@ struct DeferredCommand {
     private(set) var isMapConfirmed = false
     /// The next run may rely on its first key being a hash.
     private(set) var isHashFound = false
-    /// It has found a collection, so the next run is the leader's.
+    /// The command has found a paged hash, so its next run is a program.
     private(set) var needsEvaluation = false
-    /// The table that it last asked for, and how often.
+    /// The table that the command last asked to have created, and how many times it did.
     private var table: Bytes = []
     private var attempts = 0
 
@@ -56,7 +56,7 @@ struct DeferredCommand {
         return isEmpty ? nil : command
     }
 
-    /// What was learned holds for one run, even if that deferred the command again.
+    /// Resets what was learned about the map and the key, which holds for one run even if that deferred the command again.
     mutating func endRun() {
         (isMapConfirmed, isHashFound, needsEvaluation) = (false, false, false)
         if isEmpty { waitingSince = nil }

@@ -34,9 +34,9 @@ public struct FlowControl {
 
     private enum Reader {
         case prompt
-        /// Sends everything before it reads.
+        /// The client sends its whole pipeline before it reads.
         case late
-        /// Its commands are refused until it reads.
+        /// The client reads nothing, so its commands are refused until it does.
         case stuck
     }
 
@@ -56,7 +56,7 @@ public struct FlowControl {
 
     mutating func beginCommand(byteCount: Int) { commandBytes = byteCount }
 
-    /// The weight of the running command, if its reply has that many values.
+    /// Estimates the bytes of the running command and its reply, if that has this many values.
     func weight(values: Int) -> Int {
         let replyBytes = values * valueBytes
         return commandBytes + replyBytes
@@ -90,7 +90,7 @@ public struct FlowControl {
 
     mutating func didWrite(unread: Int) { unreadBound = unread }
 
-    /// `isRouterFull`: all clients together exceed `totalUnreadBytesMax`.
+    /// Whether reading must pause. `isRouterFull` means that all clients together exceed `totalUnreadBytesMax`.
     func mustPause(unread: Int, isRouterFull: Bool) -> Bool {
         switch reader {
         case .prompt: unread > Self.unreadBytesHigh

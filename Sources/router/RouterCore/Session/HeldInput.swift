@@ -5,7 +5,7 @@ import KVBase
 /// A session normally stops reading while it waits. But reading is the only way to notice that the client has left, so it
 /// reads on during a wait that must end with the client, and keeps the bytes here.
 struct HeldInput {
-    /// Reading stops here. A client that has sent more is not seen to leave until the wait ends.
+    /// Reading stops at this size. The departure of a client that has sent more is noticed only when the wait ends.
     private static let bytesMax = 1 << 20
 
     /// New input belongs here. That lasts until the session has resumed, which may be later in the turn than the end of

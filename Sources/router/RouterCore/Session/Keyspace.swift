@@ -7,7 +7,7 @@ import ShardCore
 final class Keyspace {
     private let router: Router
 
-    /// Changes only while no command is in flight, since retries look their keys up again.
+    /// The selected database. It changes only while no command is in flight, since retries look their keys up again.
     @exclusivity(unchecked) var database = DatabaseID.zero
 
     init(_ router: Router) { self.router = router }
@@ -23,7 +23,7 @@ final class Keyspace {
 
     func isTable(_ name: UnsafeRawBufferPointer) -> Bool { clientTable(named: name) != nil }
 
-    /// Nil unless the map has a table with the name in argument 1.
+    /// Returns the route of `key` in the table that argument 1 names; nil if the map has no such table.
     func tableRoute(_ command: ParsedCommand, key: UnsafeRawBufferPointer) -> ClusterMap.Route? {
         guard database.hasTables else { return nil }
         return router.core.map.activeTables.clientRoute(tableNamed: command[1], key: key)
@@ -34,16 +34,16 @@ final class Keyspace {
             .filter { isTable(command[$0]) }.map(command.bytes) ?? []
     }
 
-    /// The table has its name, and cannot be used yet.
+    /// Whether the table has claimed its name, but is still being created.
     func isAppearing(_ table: TableID) -> Bool { router.core.map.tables[table]?.state == .creating }
 
-    /// A command on a database that the map lacks runs again once the map is current.
+    /// Whether the selected database has hash slots. False if the map lacks it, in which case the command runs again later.
     var isSharded: Bool {
         !database.hasTables
             && router.core.map.table(of: database)?.table.partitioning.usesSlots == true
     }
 
-    /// A scan of an inline hash is a single operation, and need not run alone.
+    /// Whether the command must run alone. A scan of a hash that is not a table need not, since it is a single operation.
     func isBarrier(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         id.definition.spec.isBarrier
             && !(id.traits.scansHash && router.hasPlainKeys && !isTable(command[1]))

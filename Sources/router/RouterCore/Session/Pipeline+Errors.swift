@@ -7,7 +7,7 @@ import SecurityCore
 
 extension Pipeline {
 
-    /// Nil after an error reply.
+    /// Parses a glob pattern. Returns nil after an error reply.
     func readPattern(_ bytes: Bytes) -> GlobPattern? {
         do throws(DatabaseError) {
             return try GlobPattern(validating: bytes)
@@ -25,7 +25,7 @@ extension Pipeline {
                 "unknown subcommand '\(command.text(1).prefix(32))'. Try \(name) HELP."))
     }
 
-    /// CLIENT LIST shows these between spaces. False after an error reply.
+    /// Checks that a word has only printable characters and no space, as CLIENT LIST needs. Returns false after an error reply.
     func checkWord(_ word: Bytes, _ what: String) -> Bool {
         if word.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) { return true }
         reply(
@@ -62,7 +62,7 @@ extension Pipeline {
         return false
     }
 
-    /// `slot`: that of the command, if it has one already.
+    /// Replies that a permission is missing. `slot` is that of the command, if it has one already.
     func refuse(_ denial: Denial, in slot: UInt32? = nil) {
         connection.recordRefusal(.rights, denial.reason)
         func write(_ writer: inout RESPWriter) {

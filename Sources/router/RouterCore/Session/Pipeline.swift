@@ -3,7 +3,7 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Takes the response to an operation, whether a node or the router itself has produced it.
+/// Receives the response to an operation, whether a node or the router itself has produced it.
 protocol ResponseReceiver: AnyObject {
     func receive(_ destination: Destination, _ response: OperationResponse)
     func receive(_ destination: Destination, _ error: DatabaseError)
@@ -73,7 +73,7 @@ final class Pipeline {
 
     var wantsInput: Bool { lifecycle.wantsInput }
 
-    /// What must hold at the end of every turn.
+    /// A description of an invariant that is violated at the end of a turn, or nil.
     var violatedInvariant: String? {
         if transaction.isPlanning || replayedSlot != nil { return "a command outlasted its turn" }
         if mode == .waitingForTable, deferred.isEmpty { return "no command waits for the table" }
@@ -322,7 +322,7 @@ final class Pipeline {
     /// The next command waits until the running one and all before it are answered.
     func waitForEarlier() { lifecycle.enter(.waitingForEarlier) }
 
-    /// The same for a replayed command, during which the session may be reading or waiting for something else.
+    /// Like `waitForEarlier`, for a replayed command, during which the session may be reading or waiting for something else.
     func suspendUntilAnswered() {
         guard mode == .open || mode == .congested else { return }
         waitForEarlier()
@@ -359,7 +359,7 @@ final class Pipeline {
 
     func markResumable() { if lifecycle.scheduleResume() { router.clients.scheduleResume(client) } }
 
-    /// Call when slots have finished.
+    /// Schedules the session to resume if its wait is over. Call when slots have finished.
     func maybeResume() {
         if hasPendingCommands { markResumable() }
         switch mode {
@@ -409,7 +409,7 @@ final class Pipeline {
         )
     }
 
-    /// The same for a command that would ask a controller.
+    /// The timeout error for a command that would ask a controller; nil while time is left.
     var controllerTimeoutError: DatabaseError? {
         timeoutError(
             since: deadline.hasControllerTimedOut
@@ -439,7 +439,7 @@ final class Pipeline {
             isRouterFull: router.clients.isFullOfReplies)
     }
 
-    /// False if `pauseForReader` would do nothing, which is known without asking the connection.transport.
+    /// False if `pauseForReader` would do nothing, which is known without asking the transport.
     var mayPause: Bool { flow.mayPause }
 
     /// Runs no more commands while too many replies are unread. The caller must stop reading if this returns true.
@@ -464,7 +464,7 @@ final class Pipeline {
         }
     }
 
-    /// Records a value from a node; false if there is no room for it.
+    /// Records a value from a node. Returns false if buffering it would exceed the limit on replies.
     func admitsValue(of byteCount: Int) -> Bool {
         flow.admitValue(
             of: byteCount, buffered: replies.readyBytes + replies.stashedBytes + collectedBytes,
@@ -505,7 +505,7 @@ final class Pipeline {
 
     func didClose() { lifecycle.didClose() }
 
-    /// Call only while no input is buffered.
+    /// Closes the connection if it has been idle for `Router.idleCloseDelay`. Call only while no input is buffered.
     func closeIfIdle() {
         if lifecycle.idleTime(now: router.now) >= Router.partingTime { closeIfAnswered() }
     }

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Without it, each command of a pipeline would wait out the whole timeout during an outage.
+/// The deadline that the commands of one read share, so that each does not wait out the whole timeout during an outage.
 struct PipelineDeadline {
     /// The latest time at which the buffered commands can have arrived.
     private(set) var arrivedAt: Instant
@@ -12,7 +12,7 @@ struct PipelineDeadline {
 
     init(now: Instant) { arrivedAt = now }
 
-    /// `isFull`: the read filled its buffer, so the bytes of the next one have arrived already.
+    /// Records a read. `isFull` means that it filled its buffer, so the bytes of the next one have arrived already.
     mutating func didRead(isFull: Bool, now: Instant) {
         if !wasReadFull { arrivedAt = now }
         wasReadFull = isFull

@@ -3,18 +3,18 @@
 import KVBase
 import ShardCore
 
-/// The commands of one client that are not answered yet, oldest first. Answers may come in any
-/// order; one that comes early lies encoded in a stash of its owner until those before it are out.
+/// The unanswered commands of one client, oldest first. They may finish in any order, and the owner stashes an early
+/// reply until the earlier ones are sent.
 ///
-/// A slot is named by a serial that rises by one with each command (and wraps around).
+/// A slot is identified by a serial, which increases by one with each command and wraps around.
 struct ReplyRing: Sendable {
     /// One command that waits for its reply.
     struct Slot: Sendable {
         /// The raw value of its `CommandID`.
         var kind: UInt16
-        /// The command is one operation on a name, whatever its kind, and kept meanwhile (`InFlightHashCommands`).
+        /// `CommandReplay` retains the command, to run it again if its key has become a table.
         var isKept = false
-        /// Operations of the command that are not answered.
+        /// The number of the command's operations that have no response yet.
         var remaining: UInt32
         /// A count over the responses so far, or a `RecordDetail`, depending on the command.
         var tally: UInt32 = 0
@@ -27,7 +27,7 @@ struct ReplyRing: Sendable {
         fileprivate(set) var shard = ShardID.none
         /// The total size of the nodes' responses.
         fileprivate(set) var answeredBytes = 0
-        /// About the bytes that it takes up, in its request or its reply.
+        /// The approximate size of the command's request and reply.
         fileprivate var weight: Int
         fileprivate var isStashed = false
         fileprivate var stashStart: UInt32 = 0
@@ -39,17 +39,17 @@ struct ReplyRing: Sendable {
     }
 
     var slots: [Slot] = []
-    /// Serial of the oldest slot; its place is the serial modulo the capacity, a power of two.
+    /// The serial of the oldest slot. A slot's index is its serial modulo the capacity, which is a power of two.
     private(set) var head: UInt32 = 0
     private(set) var count = 0
-    /// Slots whose reply lies in the stash.
+    /// The number of slots whose reply is stashed.
     private(set) var stashedCount = 0
     /// The total weight of all slots.
     private(set) var weight = 0
 
     var isEmpty: Bool { count == 0 }
 
-    /// A new youngest slot; returns its serial.
+    /// Appends a slot and returns its serial.
     mutating func open(kind: UInt16, remaining: Int = 1, weight: Int = 0, now: Instant)
         -> UInt32
     {
@@ -98,7 +98,7 @@ struct ReplyRing: Sendable {
     /// Whether the slot is the oldest, so that its reply can go straight out.
     func isHead(_ serial: UInt32) -> Bool { serial == head }
 
-    /// Drops the oldest slot, whose reply is out.
+    /// Drops the oldest slot, whose reply has been written.
     mutating func popHead() {
         precondition(count > 0)
         weight -= slots[index(head)].weight
@@ -112,7 +112,7 @@ struct ReplyRing: Sendable {
         (count, stashedCount, weight) = (0, 0, 0)
     }
 
-    /// Notes that the reply of a younger slot lies in the stash.
+    /// Records where in the stash the reply of a slot other than the oldest is.
     mutating func stash(_ serial: UInt32, _ range: Range<Int>) {
         precondition(serial != head)
         let index = index(serial)
@@ -122,7 +122,7 @@ struct ReplyRing: Sendable {
         stashedCount += 1
     }
 
-    /// Drops the oldest slot if its reply is stashed, and tells where.
+    /// Drops the oldest slot if its reply is stashed, and returns the range of that reply.
     mutating func popStashedHead() -> Range<Int>? {
         guard count > 0 else { return nil }
         let slot = slots[index(head)]

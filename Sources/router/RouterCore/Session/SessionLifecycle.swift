@@ -23,7 +23,7 @@ struct SessionLifecycle {
     private(set) var isDraining = false
     /// The transport has reported its end.
     private(set) var isClosed = false
-    /// In the router's lists for the end of the turn.
+    /// The session is in the router's lists for the end of the turn.
     private(set) var isFlushScheduled = false
     private var isResumeScheduled = false
     /// Closed by the router; `isClosed` follows.

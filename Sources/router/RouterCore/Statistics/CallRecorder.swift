@@ -36,7 +36,7 @@ final class CallRecorder {
         set { if transaction.isPlanning { planned = newValue } else { latest = newValue } }
     }
 
-    /// Call before a command is checked. Nil for input that is no known command.
+    /// Starts a call, before its command is checked. `id` is nil for input that is no known command.
     func begin(_ id: CommandID?) { current = Call(id: id ?? .other, began: router.now) }
 
     /// The command has passed its checks, so an error from now on is a failure instead of a rejection.

@@ -3,21 +3,21 @@
 import KVBase
 import ShardCore
 
-/// Counts in rounds: `take` ends one. A request costs a look-up of an integer, and one more for a value that it brings.
+/// Counts requests by client and shard, in rounds that `takeReport` ends. A request costs one or two integer lookups.
 public struct ClientMeter: Sendable {
-    /// In a round. Further clients are not counted, further shards only as the rest of their client.
+    /// The limits of one round. Further clients are not counted, and further shards only in their client's remainder.
     static let clientsMax = 16_384
     static let cellsMax = 4_096
-    /// The busiest are told.
+    /// The number of entries in a report, which has the busiest.
     static let reportedMax = 256
 
-    /// Stands for a client's name until the round ends.
+    /// Identifies a client until the round ends, which saves hashing its name for each request.
     struct Ticket: Sendable {
         fileprivate var round: UInt64 = 0
-        /// Nil: there was no room.
+        /// The client's number; nil if the round already had too many clients.
         fileprivate var client: UInt32?
 
-        /// One that is not valid.
+        /// Creates a ticket that is not valid in any round.
         init() {}
     }
 
@@ -31,11 +31,11 @@ public struct ClientMeter: Sendable {
     }
 
     private var round: UInt64 = 1
-    /// By the number of the client, which `numbers` has for look-up.
+    /// The names by client number. `numbers` is the reverse mapping.
     private var names: [String] = []
     private var numbers: [String: UInt32] = [:]
     private var cells: [Cell] = []
-    /// In `cells`, by client and shard. For look-up only.
+    /// The indexes into `cells`, by client and shard. The dictionary is never iterated.
     private var cellIndexes: [UInt64: Int] = [:]
     /// The last cell that was found, since consecutive requests often share it. May be from an earlier round.
     private var recent = 0
@@ -53,8 +53,8 @@ public struct ClientMeter: Sendable {
         return ticket
     }
 
-    /// One operation, and the bytes that came with it. Precondition here and below: the ticket is valid.
-    /// Without `time`, the cost is estimated from the kind and size of the operation.
+    /// Counts an operation and its bytes. Precondition here and below: the ticket is valid. Without `time`, the cost is
+    /// estimated from the kind and size of the operation.
     mutating func count(
         isWrite: Bool, bytes: Int, time: NodeTime? = nil, of shard: ShardID, by ticket: Ticket
     ) {
@@ -65,7 +65,7 @@ public struct ClientMeter: Sendable {
         cells[index].time += time ?? NodeTime(isWrite: isWrite, bytes: bytes)
     }
 
-    /// What an operation has returned, or has cost its node.
+    /// Adds the bytes that an operation has returned, or the time that it has cost its node.
     mutating func add(
         bytes: Int = 0, time: NodeTime = NodeTime(), of shard: ShardID, by ticket: Ticket
     ) {
@@ -90,7 +90,7 @@ public struct ClientMeter: Sendable {
         return cells.count - 1
     }
 
-    /// Ends the round: the clients that took up most, those first.
+    /// Ends the round, and returns the clients with the most load, in descending order.
     public mutating func takeReport() -> [ClientHeat] {
         var times = [UInt64](repeating: 0, count: names.count)
         var reported = names.map { ClientHeat(name: $0, shards: []) }

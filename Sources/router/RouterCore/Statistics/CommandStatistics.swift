@@ -23,7 +23,7 @@ struct CommandStatistics {
         }
     }
 
-    /// By command ID.
+    /// The totals, indexed by command ID.
     private var totals = [Totals](repeating: Totals(), count: CommandTable.idCount)
 
     mutating func record(_ id: CommandID, _ outcome: Outcome, took time: Nanoseconds) {

@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// Scripts can choose any word, so the number and length of the words are limited. The rest counts as `ERR`.
+/// Counts error replies by their first word. Scripts can choose any, so words beyond a number or length count as `ERR`.
 struct ErrorStatistics {
     static let wordsMax = 128
     private static let wordBytesMax = 32
     private static let fallback = "ERR"
-    /// They have their entries from the start, so that scripts cannot displace them.
+    /// The router's own error words, which have entries from the start so that scripts cannot displace them.
     private static let ownWords = [
         fallback, "BUSYGROUP", "CONDITION", "CROSSSLOT", "EXECABORT", "NOAUTH", "NOGROUP", "NOPERM",
         "NOPROTO",
@@ -15,7 +15,7 @@ struct ErrorStatistics {
         "WRONGTYPE",
     ]
 
-    /// For look-up only.
+    /// The number of errors for each word.
     private var counts = Dictionary(uniqueKeysWithValues: ownWords.map { ($0, UInt64(0)) })
 
     /// `line`: an error reply after its `-`. Only capital letters, digits and `_` make a word, since other characters
@@ -34,10 +34,11 @@ struct ErrorStatistics {
         counts[hasSpace ? word : Self.fallback, default: 0] += 1
     }
 
-    /// EXEC replies with a null then, but earlier releases counted it, and monitoring may rely on that.
+    /// Counts an EXEC that a watched key has aborted. Its reply is a null, but earlier releases counted it as an error.
     mutating func recordWatchConflict() { record("CONDITION") }
 
-    /// In alphabetical order. `ERR` is listed after any error, because earlier releases counted most errors under it.
+    /// The counts in alphabetical order. `ERR` is listed after any error, because earlier releases counted most errors
+    /// under it.
     var totals: [(word: String, count: UInt64)] {
         guard counts.values.contains(where: { $0 > 0 }) else { return [] }
         return counts.filter { $0.value > 0 || $0.key == Self.fallback }

@@ -53,7 +53,7 @@ public struct LatencySamples: Sendable {
 }
 
 public struct LatencySummary: Sendable {
-    /// Includes the commands that exceeded the last bound.
+    /// The number of commands, including those that exceeded the last bound.
     public var count: UInt64 = 0
     public var sum = Nanoseconds.zero
     /// By ascending upper bound, not cumulative.

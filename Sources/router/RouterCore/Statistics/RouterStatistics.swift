@@ -2,14 +2,14 @@
 
 import KVBase
 
-/// The kinds of commands that metrics tell apart.
+/// The kinds of commands that metrics distinguish.
 public enum OperationClass: Int, CaseIterable, Sendable {
     case get, put, delete, list, table, other
 
     public var name: String { "\(self)" }
 }
 
-/// How a command ended, as metrics tell it.
+/// The outcomes of commands that metrics distinguish.
 public enum CommandResult: Int, CaseIterable, Sendable {
     case ok, invalid, unknown, unavailable, overloaded, condition, failed
 
@@ -31,22 +31,22 @@ public enum CommandResult: Int, CaseIterable, Sendable {
 
 /// Why a client or one of its commands was refused.
 public enum AccessRefusal: Int, CaseIterable, Sendable {
-    /// The TLS handshake came to nothing.
+    /// The TLS handshake failed.
     case handshake
-    /// A certificate that is void here.
+    /// The certificate is revoked, expired, or of a user who may not log in.
     case certificate
-    /// Plain text, where only TLS is taken.
+    /// The client used plain text although TLS is required.
     case plainText
     case password
     /// The client has not authenticated.
     case login
-    /// The user may not do that.
+    /// The user lacks a permission.
     case rights
 
     public var name: String { self == .plainText ? "plain_text" : "\(self)" }
 }
 
-/// Counters of the loop's thread, copied out now and then.
+/// The router's counters. The event loop updates them, and periodically publishes a copy.
 public struct RouterStatistics: Sendable {
     private var commands = [UInt64](
         repeating: 0, count: OperationClass.allCases.count * CommandResult.allCases.count)
@@ -65,7 +65,7 @@ public struct RouterStatistics: Sendable {
     public var busyTurns: UInt64 = 0
     /// Commands for a table that the map does not have.
     public var unknownTables: UInt64 = 0
-    /// They are also counted as `overloaded`.
+    /// The commands that a quota has refused, which are also counted as `overloaded`.
     public var quotaRefusals: UInt64 = 0
     /// Requests whose client timed out and disconnected. They never get a `CommandResult`.
     public var abandonedRequests: UInt64 = 0

@@ -4,14 +4,14 @@ import KVBase
 
 public struct SlowLog {
     public struct Entry: Equatable, Sendable {
-        /// A node had it, or it waited for one: then `node` is empty.
+        /// A period that an operation spent at one node or, if `node` is empty, waiting for one.
         public struct Stay: Equatable, Sendable {
             public var node: String
             public var took: Nanoseconds
             public var reason: RetryReason?
         }
 
-        /// From 0 on, never reused.
+        /// The entry's number, which starts at 0 and is never reused.
         public var number: UInt64 = 0
         /// Milliseconds since 1970, when it ended.
         public var endedAt: UInt64
@@ -19,10 +19,10 @@ public struct SlowLog {
         public var command: String
         public var operation = OperationClass.other
         public var result = CommandResult.ok
-        /// Empty for plain keys, and where there is none.
+        /// The table; empty for plain keys and for commands without a table.
         public var table = ""
-        /// The beginning of a long one; of a command with several that of the last, or the first if a leader evaluates
-        /// the command. Empty for scans.
+        /// The key, truncated if long; empty for scans. Of several it is the last, or the first if a leader evaluates
+        /// the command.
         public var key: Bytes = []
         /// The SHA-1 digest of a script in hexadecimal, as in `kvctl load who`. Empty for other commands.
         public var script = ""
@@ -31,16 +31,16 @@ public struct SlowLog {
         public var address: String
         public var clientName: Bytes
         public var user = ""
-        /// From reading the command to taking its last operation over, and from there to the answer; nil when the router
-        /// answered by itself.
+        /// The time from reading the command to submitting its last operation, and from then to the response. Both are
+        /// nil if the router answered by itself.
         public var queued: Nanoseconds?
         public var upstream: Nanoseconds?
         /// The CPU time of its scripts, collection commands and scan pages on nodes, at most `took`. Plain reads and
         /// writes take microseconds, which count as zero. Nil if the nodes do not measure it.
         public var executed: Nanoseconds?
-        /// The node that responded; empty likewise.
+        /// The node that responded; empty if the router answered by itself.
         public var node = ""
-        /// Where the last operation was, in order; empty when that alone was not slow.
+        /// The attempts of the last operation, in order; empty unless that operation alone was slow.
         public var stays: [Stay] = []
 
         /// The rest of `took`: for other requests, disks, replication and the network.
@@ -55,7 +55,7 @@ public struct SlowLog {
 
     static let entriesMax = 128
 
-    /// The newest last.
+    /// The entries, oldest first.
     public private(set) var entries: [Entry] = []
     private var added: UInt64 = 0
 

@@ -29,7 +29,7 @@ final class UsageRecorder {
         connection.profile.name = name
     }
 
-    /// Call before the name or the user changes.
+    /// Reports the usage under the client's present identity. Call before its name or user changes.
     func endAttribution() {
         use(unreported.table)
         ticket = ClientMeter.Ticket()

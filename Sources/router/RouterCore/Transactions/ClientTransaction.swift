@@ -6,7 +6,7 @@ import ShardCore
 ///
 /// Commands are queued, then planned, then sent as one request. EXEC may plan and send several times.
 final class ClientTransaction {
-    /// After MULTI, until EXEC has its result.
+    /// True from MULTI until EXEC has its result.
     @exclusivity(unchecked) private(set) var isOpen = false
     /// The queued commands, encoded.
     @exclusivity(unchecked) private(set) var commands: Bytes = []
@@ -24,7 +24,7 @@ final class ClientTransaction {
     @exclusivity(unchecked) private(set) var watched: [WatchedKey] = []
     @exclusivity(unchecked) private var failedWatches = FailedWatches()
 
-    /// What counts against the router's input budget.
+    /// The size of the queued commands and watched keys, which counts against the router's input budget.
     var bufferedBytes: Int {
         watched.reduce(commands.count) { $0 + $1.name.count + MemoryLayout<WatchedKey>.stride }
     }
@@ -46,7 +46,7 @@ final class ClientTransaction {
         isOpen = true
     }
 
-    /// False if the transaction would be too large. A refused one discards its commands.
+    /// Queues a command. Returns false if the transaction would be too large. A refused transaction discards the command.
     func append(_ command: ParsedCommand) -> Bool {
         invariant(isOpen && !isPlanning)
         if isRefused { return true }
@@ -58,7 +58,7 @@ final class ClientTransaction {
         return true
     }
 
-    /// Has no effect outside a transaction.
+    /// Makes EXEC fail, because a command was refused. It has no effect outside a transaction.
     func refuse() {
         isRefused = isOpen
         commands = []
@@ -68,7 +68,7 @@ final class ClientTransaction {
 
     var hasFailedWatch: Bool { failedWatches.abortsTransaction }
 
-    /// Call for each command before any check.
+    /// Tracks the keys of failed WATCH commands. Call for each command before any check.
     func observe(_ command: ParsedCommand) { failedWatches.observe(command, isQueued: isOpen) }
 
     /// False if EXEC would refuse that many keys.
@@ -77,7 +77,7 @@ final class ClientTransaction {
             && watched.reduce(command.byteCount) { $0 + $1.name.count } <= Limits.atomicBytesMax
     }
 
-    /// Returns the index of the command's first key.
+    /// Adds the keys of a WATCH, and returns the index of the first.
     func beginWatch(_ command: ParsedCommand, in database: DatabaseID) -> Int {
         invariant(!isOpen)
         defer {
@@ -111,7 +111,7 @@ final class ClientTransaction {
         return plan
     }
 
-    /// `foundHash`: the result of the table request that interrupted the previous plan.
+    /// Starts to plan. `foundHash` is the result of the table request that interrupted the previous plan.
     func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
         invariant(isOpen && !isRefused && !isPlanning)
         tables.endRequest(foundHash: foundHash)
@@ -119,7 +119,7 @@ final class ClientTransaction {
         draft = plan
     }
 
-    /// `isCharged`: the cluster has quotas.
+    /// Adds an operation to the plan. `isCharged` means that the cluster has quotas.
     func plan(
         _ code: OperationCode, flags: OperationFlags, expected: Sequencer?,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
@@ -138,7 +138,7 @@ final class ClientTransaction {
 
     func cancelPlan() { draft = nil }
 
-    /// Nil if the plan was cancelled.
+    /// Ends planning and returns the plan; nil if it was cancelled.
     func endPlan() -> TransactionPlan? {
         steps = draft?.steps ?? []
         return draft.take()
@@ -162,7 +162,7 @@ final class ClientTransaction {
 
 struct EvaluationFailure {
     let error: DatabaseError
-    /// Evaluating again would not help, so it is the reply if a plan cannot do the work either.
+    /// Evaluating again would not help, so `error` is the reply if a plan cannot do the work either.
     let isFinal: Bool
 }
 
@@ -207,6 +207,6 @@ struct WatchedKey {
 
     var name: Bytes
     var database: DatabaseID
-    /// What the node answered: for a missing key `.zero` or a token.
+    /// The sequencer that WATCH read. For a missing key it is `.zero` or a token.
     var sequencer = Sequencer.zero
 }

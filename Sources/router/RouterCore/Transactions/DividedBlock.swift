@@ -26,7 +26,7 @@ struct DividedBlock: Sendable {
         var found = false
         var sequencer = Sequencer.zero
         var isOnAllReplicas = false
-        /// In `payloads`.
+        /// The range of the result's payload in `payloads`.
         var payload = 0..<0
     }
 
@@ -41,9 +41,9 @@ struct DividedBlock: Sendable {
 
     private let plan: TransactionPlan
     private let valueBytesMax: Int
-    /// The table names that the client used. For look-up only.
+    /// The table names that the client used. The dictionary is never iterated.
     private var names: [TableID: Bytes] = [:]
-    /// By number; nil once a part has ended.
+    /// The parts by number; nil once a part has ended.
     private var parts: [Part?] = []
     private var results: [StepResult]
     private var unansweredCount: Int
@@ -129,7 +129,7 @@ struct DividedBlock: Sendable {
         }
     }
 
-    /// Returns no steps unless the part was pending.
+    /// Ends a part and returns its steps, or none if it was not pending.
     private mutating func end(_ part: UInt32) -> [Int] {
         part < parts.count ? parts[Int(part)].take()?.steps ?? [] : []
     }

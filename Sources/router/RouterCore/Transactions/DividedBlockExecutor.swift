@@ -37,7 +37,7 @@ final class DividedBlockExecutor {
 
     func isWaiting(for destination: Destination) -> Bool { slot == destination.slot }
 
-    /// `slot` is that of EXEC. Precondition: the plan `isDivisible`.
+    /// Sends the plan in parts. `slot` is that of EXEC. Precondition: the plan `isDivisible`.
     func execute(_ plan: TransactionPlan, slot: UInt32) {
         var block = DividedBlock(plan, in: router.core.map, valueBytesMax: ReplyLimits.bytesMax)
         let requests = block.start()
@@ -79,7 +79,7 @@ final class DividedBlockExecutor {
         if block!.isFinished { finish(to: receiver) }
     }
 
-    /// A change of permissions also recalls a part with a stale epoch.
+    /// The error that prevents resending a part, if any. A change of permissions also makes a part return with a stale epoch.
     private var obstacleToRetry: DatabaseError? {
         guard pipeline.timeoutError(since: connection.openedAt) == nil else {
             return .keepsChanging

@@ -4,8 +4,8 @@ import KVBase
 import RESP
 import RedisCommands
 
-/// EXEC aborts if the connection has used such a key since. Other transactions are spared, because libraries return a
-/// connection to their pool without UNWATCH after an error.
+/// Remembers the keys whose WATCH failed. EXEC aborts only if the connection has used such a key since, because
+/// libraries return a connection to their pool without UNWATCH after an error.
 ///
 /// Every WATCH counts as failed until `confirm`, so no path that refuses it can leave its keys unguarded.
 struct FailedWatches {

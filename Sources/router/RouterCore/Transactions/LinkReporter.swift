@@ -7,10 +7,10 @@ import ShardCore
 /// next transaction yields the link again, which also replaces a report that was lost or had no room for it.
 struct LinkReporter: Sendable {
     static let interval = Nanoseconds.seconds(1)
-    /// Refusals over a table that stays spread never end, and must leave room for the links that prevent new ones.
+    /// The most refusals in a report. Those of a table that stays spread never end, and must not crowd out the other links.
     static let refusalsMax = TransactionLink.countMax / 2
 
-    /// The lower ID comes first.
+    /// The pair that a link connects, with the lower ID first.
     private enum Key: Hashable {
         /// Tables are colocated as a whole, so any two of their shards stand for all.
         case tables(TableID, TableID)
@@ -18,12 +18,12 @@ struct LinkReporter: Sendable {
     }
 
     private var links: [TransactionLink] = []
-    /// The keys of `links`. For look-up only.
+    /// The keys of `links`, to detect duplicates.
     private var keys: Set<Key> = []
     private var refusalCount = 0
     private var nextReportAt = Instant.origin
 
-    /// Notes a plan that is sent or refused. Allocates nothing and does not call `client` unless there is a new link.
+    /// Records a plan that is sent or refused. Allocates nothing and does not call `client` unless there is a new link.
     mutating func observe(
         _ plan: TransactionPlan, in map: ClusterMap, client: () -> String
     ) {

@@ -7,7 +7,7 @@ import ShardCore
 struct TransactionCharges: Sendable {
     typealias Item = (charge: QuotaCharge, table: TableID)
 
-    /// In the order of the plan.
+    /// The charge for each operation, in the order of the plan.
     private var requests: [Item] = []
     private var isCharged = false
 
@@ -23,7 +23,7 @@ struct TransactionCharges: Sendable {
         return isCharged ? [] : requests
     }
 
-    /// `sizes`: the bytes of each operation's response.
+    /// Returns the charges for the responses, whose `sizes` are in the order of the plan.
     func responses(sizes: some Sequence<Int>) -> [Item] {
         zip(requests, sizes).map { (.response(bytes: $1), $0.table) }
     }

@@ -60,7 +60,7 @@ final class TransactionEvaluator {
         destination.part == ProgramSender.part && pending?.stage == .sent
     }
 
-    /// For when all slots are dropped.
+    /// Forgets the transaction. Call when all slots are dropped.
     func reset() { pending = nil }
 
     // MARK: Planning
@@ -140,7 +140,7 @@ final class TransactionEvaluator {
         plans.submit(plan, destination)
     }
 
-    /// For a program within a plan. EXEC itself is not charged, and the operations on tables have been.
+    /// Charges quotas for a program within a plan. EXEC itself is not charged, and the operations on tables already were.
     private func charge(_ charge: QuotaCharge) {
         guard router.quotas.hasQuotas, let route = programSender.route(of: nil) else { return }
         usage.chargeQuotas(charge, table: route.table)

@@ -12,43 +12,42 @@ struct TransactionPlan: Sendable {
         var shard: ShardID
     }
 
-    /// Why it cannot be carried out.
+    /// Why a plan cannot be sent as one atomic operation.
     enum Obstacle: Hashable, Sendable {
         /// Two records of different groups.
         case apart(Place, Place)
-        /// More operations than take effect at once, or more bytes.
+        /// The plan has too many operations or bytes.
         case tooLarge
         /// A record of a quorum table.
         case leaderless(Place)
     }
 
-    /// One operation.
     struct Step: Sendable {
-        /// For whom its answer is.
+        /// Where the operation's response belongs.
         let destination: Destination
         let route: ClusterMap.Route
         let isWrite: Bool
-        /// Both are in `operations`.
+        /// The ranges of the encoded operation and of its key in `operations`.
         fileprivate let bytes: Range<Int>
         fileprivate let key: Range<Int>
     }
 
     private struct Watched {
         var route: ClusterMap.Route
-        /// Its bytes among all keys.
+        /// The range of the key in `watchedKeys`.
         var key: Range<Int>
         var sequencer: Sequencer
     }
 
-    /// Group, shard and epoch, with which an encoded operation begins.
+    /// The size of the group, shard and epoch with which an encoded operation begins.
     private static let locationByteCount = 12
 
-    /// The first one that was met.
+    /// The first obstacle that was found.
     private(set) var obstacle: Obstacle?
     /// False once operations are discarded. Those behind `.apart` are kept, since the plan may be divisible.
     private(set) var isComplete = true
     private(set) var steps: [Step] = []
-    /// Where it is to be sent: that of the first record. Nil when there is nothing to do.
+    /// The route of the first record, to which the plan is sent; nil while the plan is empty.
     private(set) var route: ClusterMap.Route?
     private var first = Place(table: .none, key: [], shard: .none)
     /// The shard of the first record that differs from `first`. Nil while the plan names a single key.
@@ -60,7 +59,7 @@ struct TransactionPlan: Sendable {
     /// The size of the updates to each key.
     private var updateBytes: [Bytes: Int] = [:]
 
-    /// Nothing is to be done unless the record still has that sequencer; `.zero`: unless there is none.
+    /// Makes the plan conditional on the record still having this sequencer, or being absent if that is `.zero`.
     mutating func watch(
         _ key: UnsafeRawBufferPointer, at route: ClusterMap.Route, _ sequencer: Sequencer
     ) {
@@ -73,7 +72,7 @@ struct TransactionPlan: Sendable {
         checkSize()
     }
 
-    /// Takes the next operation. The bytes of `key` and `value` are copied.
+    /// Appends an operation, and copies `key` and `value`.
     mutating func add(
         _ code: OperationCode, flags: OperationFlags = [], expected: Sequencer? = nil,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
@@ -97,12 +96,12 @@ struct TransactionPlan: Sendable {
         checkSize()
     }
 
-    /// How much the operations so far may write to the record of a name.
+    /// The size of the updates to a key that the plan has so far.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int {
         updateBytes[Bytes(name)] ?? 0
     }
 
-    /// The value of the operation that carries it out. Precondition: there is no obstacle.
+    /// Encodes the plan as the value of a `transact` operation. Precondition: there is no obstacle.
     func encode() -> Bytes {
         var writer = ByteWriter(reserving: byteCount)
         watchedKeys.withUnsafeBytes { keys in
@@ -117,7 +116,7 @@ struct TransactionPlan: Sendable {
         return writer.take()
     }
 
-    /// Whether it has to be atomic only within each shard: it watches nothing, and all its tables say so.
+    /// Whether the plan needs to be atomic only within each shard: it watches nothing, and all its tables have that scope.
     func isDivisible(in map: ClusterMap) -> Bool {
         guard watched.isEmpty, !hasQuorumTable, !steps.isEmpty else { return false }
         var previous = TableID.none
@@ -149,7 +148,7 @@ struct TransactionPlan: Sendable {
         }
     }
 
-    /// Includes the counts of both lists. A watched record has 28 bytes beside its key.
+    /// The encoded size, including the counts of both lists. A watched record has 28 bytes besides its key.
     private var byteCount: Int { 8 + 28 * watched.count + watchedKeys.count + operations.count }
 
     private mutating func checkSize() {

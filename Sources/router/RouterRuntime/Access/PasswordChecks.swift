@@ -35,14 +35,14 @@ final class PasswordChecks {
     /// The key is private to this process, so cached results are useless outside it.
     private let key = SecureRandom.bytes(32)
     private var gate = LoginGate()
-    /// Waiting for a thread, in the order of their coming.
+    /// The checks that wait for a thread, in order of arrival.
     private var questions: [Question] = []
-    /// Under way: one of each source, so that guesses of one leave threads to others.
+    /// The sources with a running check. Each has at most one, so that a guesser cannot occupy all threads.
     private var busy: Set<Source> = []
     private var threads: [WorkerThread] = []
     private var idle: [WorkerThread] = []
     private var results: Mailbox<Result>!
-    /// What the newest look took: as long as it seems to take for users that there are not.
+    /// The duration of the latest verification. Refusing an unknown user takes as long, so that timing does not reveal users.
     private var lookDuration = Nanoseconds.milliseconds(50)
 
     init(loop: EventLoop) {
@@ -60,7 +60,7 @@ final class PasswordChecks {
 
     // MARK: Asking
 
-    /// Never answers `asker` before it returns.
+    /// Starts to check a password. The waiter's `completion` is never called before this returns.
     func check(_ password: Bytes, _ secret: Secret, from source: Source, _ asker: Asker) -> Verdict
     {
         let attempt = LoginGate.Attempt(
@@ -111,7 +111,7 @@ final class PasswordChecks {
         }
     }
 
-    /// Looks at all of them, whichever it is.
+    /// Returns the text that equals the password. It compares all of them, so that timing does not reveal which.
     private static func match(_ password: Bytes, in texts: [Bytes]) -> Bytes? {
         texts.filter { SecureBytes.areEqual(password, $0) }.first
     }
@@ -146,7 +146,7 @@ final class PasswordChecks {
         }
     }
 
-    /// Nil while all are at work, or when there can be none.
+    /// Returns an idle or new thread; nil if all are busy and no other can be started.
     private func acquireThread() -> WorkerThread? {
         if let thread = idle.popLast() { return thread }
         guard threads.count < Self.threadsMax else { return nil }

@@ -6,7 +6,7 @@ import KVBase
 
 /// Keeps a few refused connections until their first bytes show the protocol. The others get plain text at once.
 final class RefusedClients: TCPConnectionDelegate {
-    /// These use descriptors from the router's reserve.
+    /// The most refused connections that are held open. They use descriptors from the router's reserve.
     private static let connectionsMax = 16
     /// A client that is silent for this long is taken to use plain text.
     private static let silenceMax = Nanoseconds.seconds(1)

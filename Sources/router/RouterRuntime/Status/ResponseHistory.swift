@@ -16,7 +16,7 @@ struct ResponseHistory: Sendable {
         /// Commands that failed through no fault of their client.
         var errors: UInt64 = 0
         var slow: UInt64 = 0
-        /// By the buckets of a `DurationHistogram`.
+        /// The number of commands in each bucket of a `DurationHistogram`.
         var durations = [UInt64](repeating: 0, count: DurationHistogram.boundCount + 1)
 
         static func - (left: Counts, earlier: Counts) -> Counts {
@@ -34,19 +34,19 @@ struct ResponseHistory: Sendable {
         var errors: UInt64
     }
 
-    /// Since the start; and what that was when the last span began, and the one before it.
+    /// The totals since the start, and their values at the beginning of the current and of the previous span.
     private var sum = Counts()
     private var newer = Counts()
     private var older = Counts()
-    /// The steps of the last day that had any, in order.
+    /// The steps of the last day that had slow or failed commands, oldest first.
     private(set) var troubles: [Trouble] = []
     /// The time that `troubles` covers.
     private(set) var troublesSpan = Nanoseconds.zero
 
-    /// In this span and the last.
+    /// The counts of the current and the previous span.
     var recent: Counts { sum - older }
 
-    /// `counts`: since the start, which is `uptime` ago. `clock`: in milliseconds since 1970.
+    /// Records the totals since the start, which was `uptime` ago. `clock` is in milliseconds since 1970.
     mutating func record(_ counts: Counts, uptime: Nanoseconds, clock: UInt64) {
         let (added, at) = (counts - sum, clock / Self.step * Self.step)
         sum = counts

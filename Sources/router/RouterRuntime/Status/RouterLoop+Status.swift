@@ -74,7 +74,7 @@ extension RouterLoop {
 
     static let usageInterval = Nanoseconds.seconds(5)
 
-    /// Takes what clients have used lately into the books, and to the history of load.
+    /// Publishes the recent usage on the status pages, and sends it to the controller's load history.
     func publishUsage() {
         controllers.send(router.meter.takeReport())
         router.reportUsage()

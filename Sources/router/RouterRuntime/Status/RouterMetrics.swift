@@ -18,7 +18,7 @@ enum RouterMetrics {
         }
     }
 
-    /// By get, put, delete, list: from accepting a request to its answer.
+    /// Registers the histograms of the time from accepting a request to its response, for get, put, delete and list.
     static func upstreamDurations(in registry: MetricsRegistry) -> [DurationHistogram] {
         [OperationClass.get, .put, .delete, .list].map { operation in
             registry.histogram(
@@ -28,7 +28,7 @@ enum RouterMetrics {
         }
     }
 
-    /// By operation class: from reading a command to writing its reply.
+    /// Registers the histograms of the time from reading a command to writing its reply, by operation class.
     static func requestDurations(in registry: MetricsRegistry) -> [DurationHistogram] {
         OperationClass.allCases.map { operation in
             registry.histogram(

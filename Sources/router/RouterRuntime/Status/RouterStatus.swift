@@ -6,9 +6,9 @@ import RouterCore
 import ShardCore
 import Synchronization
 
-/// A router's state at one moment.
+/// A copy of the router's state, for other threads.
 struct RouterSnapshot: Sendable {
-    /// Why it is not ready; empty when it is.
+    /// The reasons why the router is not ready; empty if it is.
     var problems: [String] = ["starting"]
     var statistics = RouterStatistics()
     var core = RouterCounters()
@@ -22,7 +22,7 @@ struct RouterSnapshot: Sendable {
     var pendingBytes = 0
     /// Groups without a known leader, or without a connection to it.
     var groupsUnroutable = 0
-    /// By node, in order.
+    /// The connections to nodes, in order of node ID.
     var links: [NodePicture] = []
     /// The last slow commands.
     var slow: [SlowLog.Entry] = []
@@ -34,7 +34,7 @@ struct RouterSnapshot: Sendable {
         var unsentBytes: Int
     }
 
-    /// What the problem begins with of a router that lacks a certificate.
+    /// The prefix of the problem that a router reports while it lacks a certificate.
     static let waitsForAdmission = "waiting to join the cluster: "
 
     /// One line for `systemctl status`.

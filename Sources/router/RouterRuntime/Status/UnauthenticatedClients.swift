@@ -12,7 +12,7 @@ struct UnauthenticatedClients {
     private static let memoryMilliseconds: UInt64 = 24 * 3_600 * 1_000
     private static let clientsMax = 10_000
 
-    /// In milliseconds since 1970.
+    /// When each client was last seen, in milliseconds since 1970.
     private var lastSeen: [Client: UInt64] = [:]
 
     mutating func record(_ host: String, _ user: String, at time: UInt64) {
@@ -28,7 +28,7 @@ struct UnauthenticatedClients {
         lastSeen = lastSeen.filter { $0.value + Self.memoryMilliseconds > time }
     }
 
-    /// JSON, by address.
+    /// Returns the clients as JSON, sorted by address.
     mutating func text(at time: UInt64) -> String {
         forget(before: time)
         let clients = lastSeen.sorted { ($0.key.host, $0.key.user) < ($1.key.host, $1.key.user) }

@@ -6,7 +6,7 @@ import ShardCore
 
 struct UsageTracker {
     private static let linesMax = 50
-    /// Series of metrics.
+    /// The most tables, and the most users, that get a metric series.
     private static let seriesMax = 32
 
     /// The most tables that a report lists for one client.
@@ -32,7 +32,7 @@ struct UsageTracker {
         }
     }
 
-    /// Before each report.
+    /// Begins a new span if one is due. Call before each report.
     mutating func turn(now: Instant, busy: UInt64) {
         guard span.turn(now: now, busy: busy) else { return }
         tables.turn()
@@ -71,14 +71,14 @@ struct UsageReport: Sendable {
     typealias TableLine = (id: TableID, name: String, usage: Usage)
 
     var span = Nanoseconds.zero
-    /// For how long of it the loop was at work.
+    /// The part of `span` during which the event loop was busy.
     var busy = Nanoseconds.zero
     var tables: (lines: [TableLine], rest: Usage) = ([], Usage())
     var clients: (lines: [UsageTotals<ClientKey>.Line], rest: Usage) = ([], Usage())
     /// Each list begins with the most used table.
     var tablesOfClients: [ClientKey: [String]] = [:]
     var responses = ResponseHistory()
-    /// Since the start, for metrics.
+    /// The totals since the start, for metrics.
     var tableSums: [TableLine] = []
     var userSums: [UsageTotals<String>.Line] = []
 }
