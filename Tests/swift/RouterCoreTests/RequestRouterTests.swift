@@ -184,7 +184,7 @@ import Testing
     @Test func aShorterDeadlineIsForLaterOperationsAndKeepsTheirOrder() {
         var fixture = RouterFixture()
         let first = fixture.submit(.put, "a", "v")
-        fixture.router.setRequestDeadline(.seconds(1))
+        fixture.router.tuning.requestDeadline = .seconds(1)
         fixture.submit(.put, "b", "v")
         let seen = fixture.flush()
         fixture.wait(.milliseconds(4_500))

@@ -7,17 +7,10 @@ import RedisCommands
 import ValueCore
 
 struct FieldOperations {
-    private let definition: DataCommand
-    private let command: ParsedCommand
-    private let evaluation: Evaluation
-    private let key: Bytes
-
-    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
-        self.definition = definition
-        self.command = command
-        self.evaluation = evaluation
-        key = command.bytes(1)
-    }
+    let definition: DataCommand
+    let command: ParsedCommand
+    let evaluation: Evaluation
+    let key: Bytes
 
     func run() throws(DatabaseError) {
         switch definition.operation {

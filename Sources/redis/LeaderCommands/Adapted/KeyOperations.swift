@@ -7,15 +7,9 @@ import RedisCommands
 import ValueCore
 
 struct KeyOperations {
-    private let definition: DataCommand
-    private let command: ParsedCommand
-    private let evaluation: Evaluation
-
-    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
-        self.definition = definition
-        self.command = command
-        self.evaluation = evaluation
-    }
+    let definition: DataCommand
+    let command: ParsedCommand
+    let evaluation: Evaluation
 
     func run() throws(DatabaseError) {
         do { try perform() } catch { throw error.code == .isTable ? .keyIsTable : error }

@@ -12,9 +12,19 @@ extension LeaderCommand {
             let definition =
                 definition.variants.first { $0.applies(command) }?.command ?? definition
             switch definition.target {
-            case .keys: try KeyOperations(definition, command, evaluation).run()
-            case .fields: try FieldOperations(definition, command, evaluation).run()
-            case .records: try RecordOperations(definition, command, evaluation).run()
+            case .keys:
+                try KeyOperations(definition: definition, command: command, evaluation: evaluation)
+                    .run()
+            case .fields:
+                try FieldOperations(
+                    definition: definition, command: command, evaluation: evaluation,
+                    key: command.bytes(1)
+                ).run()
+            case .records:
+                try RecordOperations(
+                    definition: definition, command: command, evaluation: evaluation,
+                    key: command.bytes(1)
+                ).run()
             }
         }
     }

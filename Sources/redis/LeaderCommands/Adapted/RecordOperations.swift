@@ -26,17 +26,10 @@ struct RecordOperations {
             try PagedHash(value, key: key, in: store).baseSequencer?.description ?? "")
     }
 
-    private let definition: DataCommand
-    private let command: ParsedCommand
-    private let evaluation: Evaluation
-    private let key: Bytes
-
-    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
-        self.definition = definition
-        self.command = command
-        self.evaluation = evaluation
-        key = command.bytes(1)
-    }
+    let definition: DataCommand
+    let command: ParsedCommand
+    let evaluation: Evaluation
+    let key: Bytes
 
     func run() throws(DatabaseError) {
         switch definition.operation {

@@ -154,7 +154,7 @@ final class RecordExecutor {
         // In a table, an earlier command of the transaction on another field leaves this condition intact.
         if isPlanning, let expected, expected != .zero, router.formatVersion >= .multiKeyOperations,
             Limits.isValidTableName(command[1]),
-            transaction.tryConversion(of: command.bytes(1))
+            transaction.tables.tryConversion(of: command.bytes(1))
         {
             return tableWaiter.awaitGrowth(command)
         }

@@ -16,6 +16,8 @@ extension DatabaseError {
     static let mapLacksPages = DatabaseError(
         .unavailable,
         "the hash is stored in pages, and this router's map was out of date; try again")
+    static let routerOverloaded = DatabaseError(
+        .overloaded, "the router is overloaded: too many requests are in flight; retry later")
     static let outputBufferFull = DatabaseError(
         .overloaded, "output buffer limit reached: too many replies of this client are unread")
     static let valuesTooLarge = DatabaseError(

@@ -12,17 +12,9 @@ struct OperationResponse {
     var flags: ResponseFlags
     var sequencer: Sequencer
     var payload: UnsafeRawBufferPointer
+}
 
-    init(
-        error: ErrorCode?, flags: ResponseFlags, sequencer: Sequencer,
-        payload: UnsafeRawBufferPointer
-    ) {
-        self.error = error
-        self.flags = flags
-        self.sequencer = sequencer
-        self.payload = payload
-    }
-
+extension OperationResponse {
     init(_ response: Response) {
         self.init(
             error: response.error, flags: response.flags, sequencer: response.sequencer,

@@ -34,20 +34,20 @@ final class TableWaiter {
 
     /// Whether the command's name, which is no table, is known to be an inline hash.
     func isKnownHash(_ command: ParsedCommand) -> Bool {
-        transaction.isPlanning ? transaction.isHash(command.bytes(1)) : pipeline.isHashFound
+        transaction.isPlanning ? transaction.tables.isHash(command.bytes(1)) : pipeline.isHashFound
     }
 
     /// Waits until the command's name is a table, which is created or converted from an inline
     /// hash.
     func awaitOwnTable(_ command: ParsedCommand) {
         let name = command.bytes(1)
-        guard !transaction.isPlanning || transaction.beginTableRequest(for: name) else {
+        guard !transaction.isPlanning || transaction.tables.beginRequest(for: name) else {
             return pipeline.abortTransaction(
                 DatabaseError(.unavailable, "a table could not be created; nothing was applied"))
         }
         awaitTable(command, name, isHash: isKnownHash(command))
         // It was refused at once, and planning goes on.
-        if transaction.isPlanning { transaction.cancelTableRequest() }
+        if transaction.isPlanning { transaction.tables.cancelRequest() }
     }
 
     /// Waits for a table to be created, then executes the command again. `isHash`: it is converted from an
@@ -101,7 +101,7 @@ final class TableWaiter {
                     router.now - since < router.core.tuning.requestDeadline
                 {
                     pipeline.deferred.resetAttempts()
-                    transaction.resetTableRequests(for: name)
+                    transaction.tables.resetAttempts(for: name)
                 }
                 return pipeline.proceed()
             }

@@ -449,8 +449,7 @@ final class ProgramExecutor {
     private func awaitTable(_ destination: Destination) {
         guard queue.first!.acceptsTable else { return fail(ProgramSender.usesTable) }
         let delay = namesTable ? .zero : CommandReplay.tablePollInterval
-        programSender.schedule(after: delay, for: destination) {
-            [unowned self] in
+        pipeline.schedule(after: delay, for: destination) { [unowned self] in
             retry(destination, after: .conversionPending)
         }
     }

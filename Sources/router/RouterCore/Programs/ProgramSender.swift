@@ -112,7 +112,7 @@ final class ProgramSender {
             completion(.dropped)
         case .gone:
             // A program can ignore one claim only. The controller is about to release the others.
-            schedule(after: Self.retryDelay, for: destination) { completion(.dropped) }
+            pipeline.schedule(after: Self.retryDelay, for: destination) { completion(.dropped) }
         case .unknown:
             router.ask(about: table) { [weak self] error in
                 guard let self, pipeline.isWaiting(for: destination) else { return }
@@ -120,18 +120,6 @@ final class ProgramSender {
                 if let error { return completion(.unknown(error)) }
                 resolveClaim(of: table, for: destination, completion)
             }
-        }
-    }
-
-    /// Runs `body` after the delay, unless the destination's slot is gone by then.
-    func schedule(
-        after delay: Nanoseconds, for destination: Destination,
-        _ body: @escaping () -> Void
-    ) {
-        router.host.schedule(after: delay) { [weak self] in
-            guard let self, pipeline.isWaiting(for: destination) else { return }
-            router.tick()
-            body()
         }
     }
 

@@ -134,7 +134,7 @@ public struct QuorumRouter {
         var pendingBytes = 0
     }
 
-    public private(set) var tuning: RouterTuning
+    public internal(set) var tuning: RouterTuning
     public private(set) var counters = QuorumCounters()
     /// The size of all running operations, and the number of those that clients wait for.
     public private(set) var pendingBytes = 0
@@ -164,11 +164,6 @@ public struct QuorumRouter {
     private var zone = ""
 
     init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
-
-    /// Sets the deadline of operations that are submitted from now on.
-    mutating func setRequestDeadline(_ deadline: Nanoseconds) {
-        tuning.requestDeadline = deadline
-    }
 
     /// Sets the zone whose nodes are preferred. An empty zone prefers none.
     mutating func setZone(_ zone: String) { self.zone = zone }
@@ -255,9 +250,7 @@ public struct QuorumRouter {
     private mutating func admit(_ one: Running, now: Instant) -> DatabaseError? {
         guard pendingBytes + one.byteCount <= tuning.pendingBytesMax else {
             counters.failed += 1
-            return DatabaseError(
-                .overloaded,
-                "the router is overloaded: too many requests are in flight; retry later")
+            return .routerOverloaded
         }
         lastSerial += 1
         pendingBytes += one.byteCount

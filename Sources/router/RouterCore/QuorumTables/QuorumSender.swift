@@ -48,9 +48,10 @@ final class QuorumSender {
     ) {
         usage.charge(
             route, isWrite: goal != .read, key.count + goal.byteCount, destination, isQuorum: true)
-        if let error = router.submit(goal, route, key, destination) {
-            pipeline.respond(destination, error)
-        }
+        let error = router.quorum.submit(
+            goal, key: key, route: route, for: destination, now: router.now, router.core.map,
+            into: &router.quorumEffects)
+        if let error { pipeline.respond(destination, error) }
     }
 
     func keepsConflicts(_ route: ClusterMap.Route) -> Bool {

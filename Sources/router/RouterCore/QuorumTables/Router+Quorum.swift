@@ -6,27 +6,6 @@ import ShardCore
 import WireProtocol
 
 extension Router {
-    /// The cluster's format version supports quorum tables.
-    var knowsQuorumTables: Bool { formatVersion >= .quorumTables }
-
-    /// Submits an operation on one key. A returned error is its response.
-    func submit(
-        _ goal: QuorumOperation.Goal, _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
-        _ destination: Destination
-    ) -> DatabaseError? {
-        quorum.submit(
-            goal, key: key, route: route, for: destination, now: now, core.map,
-            into: &quorumEffects)
-    }
-
-    /// Submits the request for one page of a scan.
-    func submit(
-        _ page: PageRequest, _ route: ClusterMap.Route, _ destination: Destination
-    ) -> DatabaseError? {
-        quorum.submit(
-            page, route: route, for: destination, now: now, core.map, into: &quorumEffects)
-    }
-
     public func receiveQuorumResponses(
         from node: NodeID, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {

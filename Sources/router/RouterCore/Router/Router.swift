@@ -88,7 +88,7 @@ public final class Router {
         startTime = now
         access = AccessPolicy(security, ownPasswords: settings.ownPasswords)
         core = RequestRouter(tuning: settings.tuning)
-        core.setSlowBound(settings.slowRequest)
+        core.tuning.slowAfter = settings.slowRequest
         core.setZone(settings.zone)
         quorum = QuorumRouter(tuning: settings.tuning)
         quorum.setZone(settings.zone)
@@ -105,9 +105,9 @@ public final class Router {
     /// Applies new settings. Requests in flight keep their deadline, and clients that gave the old password stay logged in.
     public func reload(_ settings: RouterSettings) {
         self.settings = settings
-        core.setRequestDeadline(settings.tuning.requestDeadline)
-        quorum.setRequestDeadline(settings.tuning.requestDeadline)
-        core.setSlowBound(settings.slowRequest)
+        core.tuning.requestDeadline = settings.tuning.requestDeadline
+        quorum.tuning.requestDeadline = settings.tuning.requestDeadline
+        core.tuning.slowAfter = settings.slowRequest
         renewAccess(access.state, access.formerAuthorities)
     }
 

@@ -120,7 +120,6 @@ struct NodeLink {
     /// Operations in `current`.
     var currentCount: UInt32 = 0
     var pendingBytes = 0
-    var pendingOperations = 0
     /// The node is in the router's zone.
     var isNear = false
     /// The node has let a stale read time out, and has sent no late response since.

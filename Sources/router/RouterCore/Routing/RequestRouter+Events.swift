@@ -277,38 +277,12 @@ extension RequestRouter {
         let fresh = take(old)
         pendingBytes += Int(old.count)
         keep(ByteWriter(continuing: copy), for: fresh)
-        hintReplica(index, by: fresh)
+        replace(index, by: fresh)
         operations[Int(index)].state = .abandoned
         operations[Int(fresh)].state = .held
         operations[Int(fresh)].twinHash = twinHash(fresh)
         operations[Int(fresh)].retryAt = now
         linkHeld(fresh)
-    }
-
-    /// Replaces `index` with its copy `fresh` in both lists.
-    private mutating func hintReplica(_ index: UInt32, by fresh: UInt32) {
-        let old = operations[Int(index)]
-        if old.older == PendingOperation.none {
-            oldest = fresh
-        } else {
-            operations[Int(old.older)].newer = fresh
-        }
-        if old.newer == PendingOperation.none {
-            newest = fresh
-        } else {
-            operations[Int(old.newer)].older = fresh
-        }
-        let client = Int(old.destination.client)
-        if old.previousOfClient == PendingOperation.none {
-            clients[client].first = fresh
-        } else {
-            operations[Int(old.previousOfClient)].nextOfClient = fresh
-        }
-        if old.nextOfClient == PendingOperation.none {
-            clients[client].last = fresh
-        } else {
-            operations[Int(old.nextOfClient)].previousOfClient = fresh
-        }
     }
 
     // MARK: Connections

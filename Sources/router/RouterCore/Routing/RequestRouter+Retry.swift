@@ -58,9 +58,7 @@ extension RequestRouter {
         counters[reason] += 1
         if operations[Int(index)].state == .sent {
             leave(index, reason, isSent: true)
-            let link = Int(operations[Int(index)].link)
-            links[link].pendingBytes -= Int(operations[Int(index)].count)
-            links[link].pendingOperations -= 1
+            leaveLink(index)
             let copy = bytes(of: index)
             leaveBatch(operations[Int(index)].batch)
             keep(ByteWriter(continuing: copy), for: index)

@@ -45,36 +45,46 @@ extension RequestRouter {
     mutating func leaveLink(_ index: UInt32) {
         let link = Int(operations[Int(index)].link)
         links[link].pendingBytes -= Int(operations[Int(index)].count)
-        links[link].pendingOperations -= 1
     }
 
     private mutating func unlink(_ index: UInt32) {
         if !trails.isEmpty { trails[operations[Int(index)].serial] = nil }
         if operations[Int(index)].state == .held { unlinkHeld(index) }
+        let client = Int(operations[Int(index)].destination.client)
         if operations[Int(index)].code == .lookMany {
-            let client = Int(operations[Int(index)].destination.client)
             clients[client].lastLookMany = max(
                 clients[client].lastLookMany, operations[Int(index)].serial)
         }
-        unlinkOldest(index)
-        unlinkClient(index)
+        join(operations[Int(index)].older, operations[Int(index)].newer)
+        join(
+            operations[Int(index)].previousOfClient, operations[Int(index)].nextOfClient,
+            ofClient: client)
     }
 
     // MARK: Lists
 
-    mutating func linkOldest(_ index: UInt32) {
-        operations[Int(index)].older = newest
-        if newest == PendingOperation.none {
-            oldest = index
-        } else {
-            operations[Int(newest)].newer = index
-        }
+    /// Appends a new operation to the list of all operations and to that of its client.
+    mutating func append(_ index: UInt32) {
+        let client = Int(operations[Int(index)].destination.client)
+        join(newest, index)
         newest = index
+        join(clients[client].last, index, ofClient: client)
+        clients[client].last = index
     }
 
-    private mutating func unlinkOldest(_ index: UInt32) {
-        let older = operations[Int(index)].older
-        let newer = operations[Int(index)].newer
+    /// Puts `fresh`, a copy of `index`, at the positions that `index` has in both lists.
+    mutating func replace(_ index: UInt32, by fresh: UInt32) {
+        let old = operations[Int(index)]
+        let client = Int(old.destination.client)
+        join(old.older, fresh)
+        join(fresh, old.newer)
+        join(old.previousOfClient, fresh, ofClient: client)
+        join(fresh, old.nextOfClient, ofClient: client)
+    }
+
+    /// Makes two operations neighbors in the list of all operations. `PendingOperation.none` is an end of the list.
+    @inline(__always)
+    private mutating func join(_ older: UInt32, _ newer: UInt32) {
         if older == PendingOperation.none {
             oldest = newer
         } else {
@@ -87,22 +97,9 @@ extension RequestRouter {
         }
     }
 
-    mutating func linkClient(_ index: UInt32) {
-        let client = Int(operations[Int(index)].destination.client)
-        let last = clients[client].last
-        operations[Int(index)].previousOfClient = last
-        if last == PendingOperation.none {
-            clients[client].first = index
-        } else {
-            operations[Int(last)].nextOfClient = index
-        }
-        clients[client].last = index
-    }
-
-    private mutating func unlinkClient(_ index: UInt32) {
-        let client = Int(operations[Int(index)].destination.client)
-        let previous = operations[Int(index)].previousOfClient
-        let next = operations[Int(index)].nextOfClient
+    /// Makes two operations neighbors in the list of their client.
+    @inline(__always)
+    private mutating func join(_ previous: UInt32, _ next: UInt32, ofClient client: Int) {
         if previous == PendingOperation.none {
             clients[client].first = next
         } else {
@@ -193,7 +190,6 @@ extension RequestRouter {
         batches[Int(batch)].users += 1
         links[Int(link)].currentCount += 1
         links[Int(link)].pendingBytes += Int(operations[Int(index)].count)
-        links[Int(link)].pendingOperations += 1
         counters.sent += 1
     }
 

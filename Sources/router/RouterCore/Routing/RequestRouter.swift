@@ -48,7 +48,7 @@ enum ResponseVerdict: Equatable, Sendable {
 /// names one operation at a time. No operation takes effect before an earlier, successful one of the same client on the
 /// same key. A write is resent only if it certainly was not applied, and never will be.
 public struct RequestRouter {
-    public private(set) var tuning: RouterTuning
+    public internal(set) var tuning: RouterTuning
     public internal(set) var map = ClusterMap()
     public internal(set) var counters = RouterCounters()
     /// Bytes of all operations sent or held.
@@ -99,14 +99,6 @@ public struct RequestRouter {
     var routeVersion: UInt64 = 1
 
     init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
-
-    /// Sets the deadline of operations that are submitted from now on.
-    mutating func setRequestDeadline(_ deadline: Nanoseconds) {
-        tuning.requestDeadline = deadline
-    }
-
-    /// Sets the latency above which an operation's attempts are recorded. Zero disables that.
-    mutating func setSlowBound(_ bound: Nanoseconds) { tuning.slowAfter = bound }
 
     /// Starts to number writes, once all nodes support that. `name` is a random ID of this run of the router.
     mutating func numberWrites(as name: UInt64) {
@@ -166,9 +158,7 @@ public struct RequestRouter {
         guard pendingBytes + byteCount <= tuning.pendingBytesMax else {
             counters.failed += 1
             counters.refusedFull += 1
-            return DatabaseError(
-                .overloaded,
-                "the router is overloaded: too many requests are in flight; retry later")
+            return .routerOverloaded
         }
         let client = Int(destination.client)
         var link = PendingOperation.none
@@ -213,8 +203,7 @@ public struct RequestRouter {
         operation.flags = flags
         let index = take(operation)
         pendingBytes += byteCount
-        linkOldest(index)
-        linkClient(index)
+        append(index)
         if link != PendingOperation.none, isStale || clients[client].routeVersion == routeVersion {
             if isStale { watch(index, now: now) }
             let batch = openBatch(of: link)
@@ -287,7 +276,6 @@ public struct RequestRouter {
             return
         }
         counters.frames += 1
-        counters.operationsPerFrameMax = max(counters.operationsPerFrameMax, UInt64(ready.count))
         let node = links[Int(ready.link)].node
         batches[batch].writer.bytes.withUnsafeBytes { send(node, $0, Int(ready.count)) }
     }

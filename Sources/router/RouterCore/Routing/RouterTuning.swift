@@ -63,8 +63,6 @@ public struct RouterCounters: Sendable {
     /// Operations put into frames, retries counted.
     public internal(set) var sent: UInt64 = 0
     public internal(set) var frames: UInt64 = 0
-    /// Most operations that one frame carried.
-    var operationsPerFrameMax: UInt64 = 0
     /// Operations answered with an error by the router itself: deadline, lost connection, overload.
     public internal(set) var failed: UInt64 = 0
     /// The operations refused because too many bytes were pending in the router, or for one node.

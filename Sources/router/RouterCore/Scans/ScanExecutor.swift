@@ -168,9 +168,10 @@ final class ScanExecutor {
             let route = ClusterMap.Route(table: request.table, location: request.location)
             if let page = request.ownersPage {
                 usage.charge(route, isWrite: false, 0, destination, isQuorum: true)
-                if let error = router.submit(page, route, destination) {
-                    pipeline.respond(destination, error)
-                }
+                let error = router.quorum.submit(
+                    page, route: route, for: destination, now: router.now, router.core.map,
+                    into: &router.quorumEffects)
+                if let error { pipeline.respond(destination, error) }
                 continue
             }
             var flags: OperationFlags = running.walk.query.isQuorum ? .quorumRead : []

@@ -178,9 +178,7 @@ final class DatabaseCommands {
         else { return fail(remaining, destination, error) }
         // The controller ends a long wait as soon as no shard is moving, and the next move may begin soon.
         let delay = router.now - sentAt < Self.retryDelay ? Self.retryDelay : .zero
-        router.host.schedule(after: delay) { [weak self] in
-            guard let self, pipeline.isWaiting(for: destination) else { return }
-            router.tick()
+        pipeline.schedule(after: delay, for: destination) { [unowned self] in
             // Another attempt could delete keys that were written after the client gave up.
             guard !pipeline.hasInputEnded else { return fail(remaining, destination, error) }
             flushFirst(of: remaining, destination)

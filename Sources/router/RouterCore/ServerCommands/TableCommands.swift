@@ -201,7 +201,7 @@ final class TableCommands {
         guard acks == .majority || router.knowsRequestLevels else {
             return pipeline.reply(.needsFormatVersion4)
         }
-        guard isRaftGroup || router.knowsQuorumTables else {
+        guard isRaftGroup || router.formatVersion >= .quorumTables else {
             return pipeline.reply(Self.needsFormatVersion5)
         }
         let partitioning: Partitioning =

@@ -62,28 +62,40 @@ final class LazyExecutors {
         keyspace, transaction, pipeline, usage, evaluation, tableWaiter, sender, plans, evaluator,
         databases, dividedBlock)
     private lazy var plans = PlanSender(connection, transaction, pipeline, usage, sender)
+    private(set) lazy var pushes: PushWriter = store(
+        PushWriter(connection, pipeline), in: &existing.pushes)
+    private(set) lazy var pubSub: PubSubExecutor = store(
+        PubSubExecutor(connection, transaction, pipeline, pushes), in: &existing.pubSub)
+    private(set) lazy var standalone: StandaloneProgram = store(
+        StandaloneProgram(pipeline, programSender), in: &existing.standalone)
+    private(set) lazy var exchange: ExchangeExecutor = store(
+        ExchangeExecutor(
+            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases),
+        in: &existing.exchange)
+    private(set) lazy var inlineHashes: InlineHashExecutor = store(
+        InlineHashExecutor(
+            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, replay),
+        in: &existing.inlineHashes)
+    private lazy var scripts: ScriptResolver = store(
+        ScriptResolver(connection, keyspace, transaction, pipeline), in: &existing.scripts)
+    private lazy var programSender: ProgramSender = store(
+        ProgramSender(connection, keyspace, pipeline, usage, evaluation, sender, scripts),
+        in: &existing.programSender)
+    private lazy var evaluator: TransactionEvaluator = store(
+        TransactionEvaluator(
+            connection, transaction, pipeline, usage, tableWaiter, plans, pubSub, programSender),
+        in: &existing.evaluator)
+    private lazy var dividedBlock: DividedBlockExecutor = store(
+        DividedBlockExecutor(connection, transaction, pipeline, sender, plans),
+        in: &existing.dividedBlock)
 
-    var pushes: PushWriter {
-        existing.pushes ?? store(PushWriter(connection, pipeline), in: &existing.pushes)
-    }
-
-    var pubSub: PubSubExecutor {
-        existing.pubSub
-            ?? store(
-                PubSubExecutor(connection, transaction, pipeline, pushes), in: &existing.pubSub)
-    }
+    // These two serve every command of some connections, and `lazy` would add an exclusivity check to each.
 
     var programs: ProgramExecutor {
         if let programs = existing.programs { return programs }
         let programs = ProgramExecutor(
-            connection, keyspace, pipeline, tableWaiter, replay, scripts, programSender,
-            evaluator)
+            connection, keyspace, pipeline, tableWaiter, replay, scripts, programSender, evaluator)
         return store(programs, in: &existing.programs)
-    }
-
-    var standalone: StandaloneProgram {
-        existing.standalone
-            ?? store(StandaloneProgram(pipeline, programSender), in: &existing.standalone)
     }
 
     var databases: DatabaseCommands {
@@ -91,46 +103,6 @@ final class LazyExecutors {
         let databases = DatabaseCommands(
             connection, keyspace, transaction, pipeline, controllerRequests, tableWaiter)
         return store(databases, in: &existing.databases)
-    }
-
-    var exchange: ExchangeExecutor {
-        if let exchange = existing.exchange { return exchange }
-        let exchange = ExchangeExecutor(
-            connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases)
-        return store(exchange, in: &existing.exchange)
-    }
-
-    var inlineHashes: InlineHashExecutor {
-        if let inlineHashes = existing.inlineHashes { return inlineHashes }
-        let inlineHashes = InlineHashExecutor(
-            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, replay)
-        return store(inlineHashes, in: &existing.inlineHashes)
-    }
-
-    private var scripts: ScriptResolver {
-        existing.scripts
-            ?? store(
-                ScriptResolver(connection, keyspace, transaction, pipeline), in: &existing.scripts)
-    }
-
-    private var programSender: ProgramSender {
-        if let programSender = existing.programSender { return programSender }
-        let programSender = ProgramSender(
-            connection, keyspace, pipeline, usage, evaluation, sender, scripts)
-        return store(programSender, in: &existing.programSender)
-    }
-
-    private var evaluator: TransactionEvaluator {
-        if let evaluator = existing.evaluator { return evaluator }
-        let evaluator = TransactionEvaluator(
-            connection, transaction, pipeline, usage, tableWaiter, plans, pubSub, programSender)
-        return store(evaluator, in: &existing.evaluator)
-    }
-
-    private var dividedBlock: DividedBlockExecutor {
-        if let dividedBlock = existing.dividedBlock { return dividedBlock }
-        let dividedBlock = DividedBlockExecutor(connection, transaction, pipeline, sender, plans)
-        return store(dividedBlock, in: &existing.dividedBlock)
     }
 
     private func store<Executor>(_ executor: Executor, in storage: inout Executor?) -> Executor {

@@ -138,6 +138,17 @@ final class Pipeline {
         !isClosed && replies.contains(destination.slot)
     }
 
+    /// Runs `body` after the delay, unless the destination's slot is gone by then.
+    func schedule(
+        after delay: Nanoseconds, for destination: Destination, _ body: @escaping () -> Void
+    ) {
+        router.host.schedule(after: delay) { [weak self] in
+            guard let self, isWaiting(for: destination) else { return }
+            router.tick()
+            body()
+        }
+    }
+
     /// Completes an operation that no node responds to, before this call returns.
     func respond(_ destination: Destination, _ response: OperationResponse) {
         delegate?.receive(destination, response)

@@ -19,8 +19,8 @@ final class ClientTransaction {
     @exclusivity(unchecked) private var draft: TransactionPlan?
     /// The operations of the last plan, which say where their responses belong.
     @exclusivity(unchecked) private(set) var steps: [TransactionPlan.Step] = []
-    @exclusivity(unchecked) private var tables = TableRequests()
-    @exclusivity(unchecked) private var charges = TransactionCharges()
+    @exclusivity(unchecked) var tables = TableRequests()
+    @exclusivity(unchecked) var charges = TransactionCharges()
     @exclusivity(unchecked) private(set) var watched: [WatchedKey] = []
     @exclusivity(unchecked) private var failedWatches = FailedWatches()
 
@@ -143,21 +143,6 @@ final class ClientTransaction {
         steps = draft?.steps ?? []
         return draft.take()
     }
-
-    func takeRequestCharges() -> [TransactionCharges.Item] { charges.takeRequests() }
-
-    func responseCharges(sizes: some Sequence<Int>) -> [TransactionCharges.Item] {
-        charges.responses(sizes: sizes)
-    }
-
-    // MARK: Tables
-
-    func isHash(_ name: Bytes) -> Bool { tables.isHash(name) }
-    /// False after too many requests for that name.
-    func beginTableRequest(for name: Bytes) -> Bool { tables.beginRequest(for: name) }
-    func resetTableRequests(for name: Bytes) { tables.resetAttempts(for: name) }
-    func cancelTableRequest() { tables.cancelRequest() }
-    func tryConversion(of name: Bytes) -> Bool { tables.tryConversion(of: name) }
 }
 
 struct EvaluationFailure {
@@ -168,7 +153,7 @@ struct EvaluationFailure {
 
 /// What EXEC has asked controllers about its names. It plans all commands again after each answer, so an answer must
 /// apply to its own name only, and outlast the next request.
-private struct TableRequests {
+struct TableRequests {
     private static let attemptsMax = 4
 
     private var attempts: [Bytes: Int] = [:]

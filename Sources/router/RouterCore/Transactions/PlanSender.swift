@@ -82,7 +82,7 @@ final class PlanSender {
 
     private func writeHeader(_ replies: [OperationResponse]) {
         let (slot, count) = (pipeline.replies.ring.head, transaction.count)
-        let responses = transaction.responseCharges(sizes: replies.lazy.map { $0.payload.count })
+        let responses = transaction.charges.responses(sizes: replies.lazy.map { $0.payload.count })
         for (charge, table) in responses { usage.chargeQuotas(charge, table: table) }
         transaction.reset()
         pipeline.recorder.transactionDidCommit()

@@ -203,7 +203,7 @@ final class TransactionExecutor {
         let isDivisible = !isEvaluated && plan.isDivisible(in: router.core.map)
         if isDivisible, !plan.isComplete { return pipeline.abortTransaction(.transactionTooLarge) }
         if plan.route != nil, plan.obstacle == nil || isDivisible {
-            for (charge, table) in transaction.takeRequestCharges() {
+            for (charge, table) in transaction.charges.takeRequests() {
                 usage.chargeQuotas(charge, table: table)
             }
         }

@@ -58,23 +58,18 @@ enum RouterMetrics {
             return samples
         }
         registry.collector(
-            "kvrouter_requests_shed_total", .counter,
+            "kvrouter_requests_shed_total", .counter, by: "reason",
             "Requests refused because too many were in flight in this router or to one node."
         ) {
             let core = status.current.core
-            return [("router_full", core.refusedFull), ("node_full", core.refusedNodeFull)].map {
-                MetricSample(labels: [MetricLabel("reason", $0.0)], value: Double($0.1))
-            }
+            return [("router_full", core.refusedFull), ("node_full", core.refusedNodeFull)]
         }
         registry.collector(
-            "kvrouter_slow_requests_total", .counter,
+            "kvrouter_slow_requests_total", .counter, by: "op",
             "Commands that took longer than slow.request."
         ) {
             let statistics = status.current.statistics
-            return OperationClass.allCases.map {
-                MetricSample(
-                    labels: [MetricLabel("op", $0.name)], value: Double(statistics.slowCount($0)))
-            }
+            return OperationClass.allCases.map { ($0.name, statistics.slowCount($0)) }
         }
         registry.counter(
             "kvrouter_operations_total", "Requests accepted from clients, retries not counted."
@@ -102,14 +97,9 @@ enum RouterMetrics {
     /// The metrics that are labelled with table and user names.
     static func registerUsage(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
-            "kvrouter_table_operations_total", .counter,
+            "kvrouter_table_operations_total", .counter, by: "table",
             "Client requests, for the 32 busiest tables."
-        ) {
-            status.usage.tableSums.map {
-                MetricSample(
-                    labels: [MetricLabel("table", $0.name)], value: Double($0.usage.operations))
-            }
-        }
+        ) { status.usage.tableSums.map { ($0.name, $0.usage.operations) } }
         registry.collector(
             "kvrouter_table_bytes_total", .counter,
             "Bytes of keys and values sent to and received from nodes, for the 32 busiest tables."
@@ -119,14 +109,9 @@ enum RouterMetrics {
             }
         }
         registry.collector(
-            "kvrouter_user_operations_total", .counter,
+            "kvrouter_user_operations_total", .counter, by: "user",
             "Client requests, for the 32 busiest users."
-        ) {
-            status.usage.userSums.map {
-                MetricSample(
-                    labels: [MetricLabel("user", $0.key)], value: Double($0.usage.operations))
-            }
-        }
+        ) { status.usage.userSums.map { ($0.key, $0.usage.operations) } }
         registry.collector(
             "kvrouter_user_bytes_total", .counter,
             "Bytes of keys and values sent to and received from nodes, for the 32 busiest users."
@@ -142,27 +127,21 @@ enum RouterMetrics {
 
     private static func registerRouting(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
-            "kvrouter_retries_total", .counter,
+            "kvrouter_retries_total", .counter, by: "reason",
             "Requests that were not answered at their first attempt, by reason."
         ) {
             let core = status.current.core
-            return RetryReason.allCases.map {
-                MetricSample(labels: [MetricLabel("reason", $0.name)], value: Double(core[$0]))
-            }
+            return RetryReason.allCases.map { ($0.name, core[$0]) }
         }
         registry.collector(
-            "kvrouter_route_lookups_total", .counter,
+            "kvrouter_route_lookups_total", .counter, by: "result",
             "Look-ups in the cluster map: hit, miss (no such table), stale (refused by a node)."
         ) {
             let current = status.current
-            let stale = current.core[.staleEpoch]
-            let values: [(String, UInt64)] = [
+            return [
                 ("hit", current.core.submitted), ("miss", current.statistics.unknownTables),
-                ("stale", stale),
+                ("stale", current.core[.staleEpoch]),
             ]
-            return values.map {
-                MetricSample(labels: [MetricLabel("result", $0.0)], value: Double($0.1))
-            }
         }
         registry.gauge(
             "kvrouter_route_epoch",
@@ -181,23 +160,20 @@ enum RouterMetrics {
             "kvrouter_pubsub_delivered_total", "Messages written to subscribers of this router."
         ) { Double(status.current.statistics.deliveredMessages) }
         registry.collector(
-            "kvrouter_pubsub_closed_total", .counter,
+            "kvrouter_pubsub_closed_total", .counter, by: "reason",
             "Subscribers closed: slow (too many unread messages), hub (it changed or was lost)."
         ) {
             let statistics = status.current.statistics
-            let values: [(String, UInt64)] = [
+            return [
                 ("slow", statistics.slowSubscribers), ("hub", statistics.interruptedSubscribers),
             ]
-            return values.map {
-                MetricSample(labels: [MetricLabel("reason", $0.0)], value: Double($0.1))
-            }
         }
         registry.gauge(
             "kvrouter_groups_unroutable",
             "Groups that have no known leader, or no connection to it."
         ) { Double(status.current.groupsUnroutable) }
         registry.collector(
-            "kvrouter_level_answers_total", .counter,
+            "kvrouter_level_answers_total", .counter, by: "level",
             "Requests served at a non-default consistency level: stale reads, and writes"
                 + " acknowledged by the leader alone or by all replicas."
         ) {
@@ -205,7 +181,7 @@ enum RouterMetrics {
             return [
                 ("stale", core.staleReads), ("leader", core.writesByLeader),
                 ("all", core.writesByAll),
-            ].map { MetricSample(labels: [MetricLabel("level", $0.0)], value: Double($0.1)) }
+            ]
         }
         registry.counter(
             "kvrouter_unconfirmed_writes_total",
@@ -219,22 +195,18 @@ enum RouterMetrics {
 
     private static func registerQuorum(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
-            "kvrouter_quorum_operations_total", .counter,
+            "kvrouter_quorum_operations_total", .counter, by: "op",
             "Requests on quorum tables: reads, writes and list pages."
         ) {
             let quorum = status.current.quorum
-            return [("read", quorum.reads), ("write", quorum.writes), ("list", quorum.pages)].map {
-                MetricSample(labels: [MetricLabel("op", $0.0)], value: Double($0.1))
-            }
+            return [("read", quorum.reads), ("write", quorum.writes), ("list", quorum.pages)]
         }
         registry.collector(
-            "kvrouter_quorum_requests_total", .counter,
+            "kvrouter_quorum_requests_total", .counter, by: "result",
             "Requests to replicas of quorum tables: sent, or skipped for lack of a connection."
         ) {
             let quorum = status.current.quorum
-            return [("sent", quorum.requests), ("unsent", quorum.unsent)].map {
-                MetricSample(labels: [MetricLabel("result", $0.0)], value: Double($0.1))
-            }
+            return [("sent", quorum.requests), ("unsent", quorum.unsent)]
         }
         registry.counter(
             "kvrouter_quorum_unfinished_writes_total",
@@ -243,26 +215,19 @@ enum RouterMetrics {
     }
 
     private static func registerConnections(_ registry: MetricsRegistry, _ status: RouterStatus) {
-        registry.collector("kvrouter_connections", .gauge, "Open connections.") {
-            let current = status.current
-            return [
-                MetricSample(
-                    labels: [MetricLabel("side", "client")], value: Double(current.clients)),
-                MetricSample(
-                    labels: [MetricLabel("side", "node")], value: Double(current.nodesOpen)),
-            ]
-        }
         registry.collector(
-            "kvrouter_backends", .gauge, "Number of nodes in the router's cluster map."
+            "kvrouter_connections", .gauge, by: "side",
+            "Open connections."
         ) {
             let current = status.current
-            return [
-                MetricSample(
-                    labels: [MetricLabel("state", "up")], value: Double(current.nodesOpen)),
-                MetricSample(
-                    labels: [MetricLabel("state", "down")],
-                    value: Double(current.nodes - current.nodesOpen)),
-            ]
+            return [("client", current.clients), ("node", current.nodesOpen)]
+        }
+        registry.collector(
+            "kvrouter_backends", .gauge, by: "state",
+            "Number of nodes in the router's cluster map."
+        ) {
+            let current = status.current
+            return [("up", current.nodesOpen), ("down", current.nodes - current.nodesOpen)]
         }
         registry.gauge("kvrouter_controller_connected", "1 while a controller is connected.") {
             status.current.controllerIsConnected ? 1 : 0
@@ -271,29 +236,39 @@ enum RouterMetrics {
             "kvrouter_handshakes_total", "Completed client TLS handshakes."
         ) { Double(status.current.statistics.handshakes) }
         registry.collector(
-            "kvrouter_logins_total", .counter, "Successful client logins, by authentication method."
+            "kvrouter_logins_total", .counter, by: "proof",
+            "Successful client logins, by authentication method."
         ) {
             let statistics = status.current.statistics
             return [
                 ("password", statistics.passwordLogins),
                 ("certificate", statistics.certificateLogins),
-            ].map { MetricSample(labels: [MetricLabel("proof", $0.0)], value: Double($0.1)) }
+            ]
         }
         registry.collector(
-            "kvrouter_access_refused_total", .counter,
+            "kvrouter_access_refused_total", .counter, by: "reason",
             "Clients or commands refused for lack of authentication or permission."
         ) {
             let statistics = status.current.statistics
-            return AccessRefusal.allCases.map {
-                MetricSample(
-                    labels: [MetricLabel("reason", $0.name)], value: Double(statistics[$0]))
-            }
+            return AccessRefusal.allCases.map { ($0.name, statistics[$0]) }
         }
         registry.counter(
             "kvrouter_clients_refused_total",
             "Connections refused because of clients.max or the open file limit."
         ) {
             Double(status.current.statistics.refusedClients)
+        }
+    }
+}
+
+extension MetricsRegistry {
+    /// Registers a family with one label. `values` returns each value of the label with its count.
+    fileprivate func collector<Count: BinaryInteger & Sendable>(
+        _ name: String, _ kind: FamilyType, by label: String, _ help: String,
+        _ values: @escaping @Sendable () -> [(String, Count)]
+    ) {
+        collector(name, kind, help) {
+            values().map { MetricSample(labels: [MetricLabel(label, $0.0)], value: Double($0.1)) }
         }
     }
 }
