@@ -57,7 +57,7 @@ final class ControllerLink {
     var isConnected: Bool { choice.hasCandidate }
 
     /// Whether an active controller is connected, which would announce new leaders.
-    var hearsActiveController: Bool { active != nil }
+    var hasActiveController: Bool { active != nil }
 
     private var active: Int? { choice.active }
 
@@ -120,7 +120,7 @@ final class ControllerLink {
     }
 
     /// Records that a controller is active. If it was not before, the clocks are compared at once.
-    private func acts(_ index: Int, in term: Term?) {
+    private func didClaimActive(_ index: Int, in term: Term?) {
         if choice.didClaimActive(index, term: term) { ping() }
     }
 
@@ -146,7 +146,7 @@ final class ControllerLink {
             if ends[index].isBehind {
                 ends[index].watch(from: .none)
             } else {
-                acts(index, in: Term(update.to.rawValue >> 32))
+                didClaimActive(index, in: Term(update.to.rawValue >> 32))
             }
         case .standing:
             let role = try ControllerRole(from: &reader)
@@ -160,7 +160,7 @@ final class ControllerLink {
                 return
             }
             // Those of the first release tell the term with the map only.
-            acts(index, in: role.formatVersions?.term)
+            didClaimActive(index, in: role.formatVersions?.term)
             if !ends[index].isWatched { ends[index].watch(from: router.core.map.revision) }
             sendWaiting()
         case .security: host.keyring.learn(try SecurityState(from: &reader))

@@ -94,7 +94,7 @@ final class NodeClient: RPCConnectionDelegate {
         case .responses: try router.receiveResponses(from: node, body)
         case .requestCosts: try router.receiveCosts(from: node, body)
         case .quorumAnswers: try router.receiveQuorumResponses(from: node, body)
-        case .writeFates: try router.receiveFates(from: node, body)
+        case .writeFates: try router.receiveResolutions(from: node, body)
         case .hubEvent: try router.receiveHubEvent(from: node, body)
         case .leaderNotice:
             var reader = ByteReader(body)

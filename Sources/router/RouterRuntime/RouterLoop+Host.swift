@@ -56,10 +56,10 @@ extension RouterLoop: RouterHost {
 
     func checkPassword(
         _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
-        _ asker: PasswordCheck.Asker
+        _ waiter: PasswordCheck.Waiter
     ) -> PasswordCheck.Verdict {
         passwords.check(
-            password, secret, from: PasswordChecks.Source(user: user, host: host), asker)
+            password, secret, from: PasswordChecks.Source(user: user, host: host), waiter)
     }
 
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes { SHA1.digest(bytes) }

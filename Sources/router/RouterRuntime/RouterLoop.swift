@@ -29,7 +29,7 @@ final class RouterLoop: LoopService {
     /// How often nodes are pinged, which is several times within `RouterReadiness.silenceMax`.
     private static let pingInterval = Nanoseconds.milliseconds(250)
     /// How often to look for clients that requiring authentication would lock out.
-    private static let surveyInterval = Nanoseconds.seconds(10)
+    private static let unauthenticatedCheckInterval = Nanoseconds.seconds(10)
     private static let quotaInterval = Nanoseconds.milliseconds(500)
     /// This matches `kvrouter.socket`. Clients that connect while the router restarts wait in this queue.
     private static let backlog = 4_096
@@ -118,7 +118,9 @@ final class RouterLoop: LoopService {
         loop.schedule(after: Self.pingInterval, repeating: Self.pingInterval) { [unowned self] in
             for node in sortedNodes { node.ping() }
         }
-        loop.schedule(after: Self.surveyInterval, repeating: Self.surveyInterval) {
+        loop.schedule(
+            after: Self.unauthenticatedCheckInterval, repeating: Self.unauthenticatedCheckInterval
+        ) {
             [unowned self] in
             router.clients.reportUnauthenticated()
         }
@@ -285,9 +287,9 @@ final class RouterLoop: LoopService {
         for listener in listeners { listener.close() }
         controllers.send(router.meter.takeReport())
         // What clients had sent by now is in their sockets: one more turn takes it in.
-        loop.schedule(after: .milliseconds(1)) { [unowned self] in router.shutdown = .parting }
-        loop.schedule(after: Router.partingTime) { [unowned self] in
-            if router.shutdown == .parting { router.shutdown = .draining }
+        loop.schedule(after: .milliseconds(1)) { [unowned self] in router.shutdown = .closingIdle }
+        loop.schedule(after: Router.idleCloseDelay) { [unowned self] in
+            if router.shutdown == .closingIdle { router.shutdown = .draining }
         }
         loop.schedule(after: min(longestDeadline + .seconds(1), time)) { [unowned self] in
             finishStop()

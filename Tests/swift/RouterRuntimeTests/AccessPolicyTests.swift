@@ -24,7 +24,7 @@ import Testing
     /// What becomes of a name with a password: `default` and `free` need none.
     private func claim(_ book: AccessPolicy, _ name: String) -> String {
         switch book.claim(name) {
-        case .welcome(let account): "welcome \(account.name)\(account.isFree ? " free" : "")"
+        case .accepted(let account): "welcome \(account.name)\(account.isFree ? " free" : "")"
         case .password(.verifiers, let account): "verifier \(account.name)"
         case .password(.texts, let account): "setting \(account.name)"
         case .password(.none, _): "impossible"
@@ -34,11 +34,11 @@ import Testing
 
     @Test func withoutUsersNothingChanges() {
         let open = AccessPolicy()
-        #expect(open.stranger?.isFree == true)
+        #expect(open.anonymousAccount?.isFree == true)
         #expect(claim(open, "default") == "welcome default free")
         #expect(claim(open, "whoever") == "welcome default free")
         let closed = AccessPolicy(ownPasswords: [[1]])
-        #expect(closed.stranger == nil && closed.formerStranger?.isFree == true)
+        #expect(closed.anonymousAccount == nil && closed.formerAnonymousAccount?.isFree == true)
         #expect(claim(closed, "default") == "setting default")
         #expect(claim(closed, "whoever") == "nobody")
     }
@@ -46,7 +46,7 @@ import Testing
     @Test func usersStandBesideWhoeverShowsNothing() {
         let app = User(name: "app", passwords: [[1]], rules: rules)
         let book = AccessPolicy(state(.accept, [app, User(name: "off", isEnabled: false)]))
-        #expect(book.stranger?.isFree == true)
+        #expect(book.anonymousAccount?.isFree == true)
         #expect(claim(book, "app") == "verifier app")
         #expect(claim(book, "off") == "nobody" && claim(book, "whoever") == "nobody")
         #expect(claim(book, "default") == "welcome default free")
@@ -55,7 +55,7 @@ import Testing
             state(.accept, [User(name: "admin", passwords: [[1]], role: .admin)]))
         #expect(claim(new, "whoever") == "welcome default free")
         let required = AccessPolicy(state(.require, [app]))
-        #expect(required.stranger == nil && required.formerStranger == nil)
+        #expect(required.anonymousAccount == nil && required.formerAnonymousAccount == nil)
         #expect(claim(required, "whoever") == "nobody" && claim(required, "default") == "nobody")
         #expect(
             claim(AccessPolicy(state(.require, [app]), ownPasswords: [[1]]), "default")
@@ -65,14 +65,14 @@ import Testing
     @Test func aUserCalledDefaultIsWhoeverNamesNone() {
         let user = User(name: "default", rules: rules)
         var book = AccessPolicy(state(.accept, [user]), ownPasswords: [[1]])
-        #expect(book.stranger?.isUser == true && book.stranger?.isFree == false)
+        #expect(book.anonymousAccount?.isUser == true && book.anonymousAccount?.isFree == false)
         #expect(claim(book, "default") == "welcome default")
         #expect(claim(book, "whoever") == "nobody")
-        #expect(AccessPolicy(state(.require, [user])).stranger == nil)
+        #expect(AccessPolicy(state(.require, [user])).anonymousAccount == nil)
         var closed = user
         closed.passwords = [[1]]
         book = AccessPolicy(state(.accept, [closed]))
-        #expect(book.stranger == nil && claim(book, "default") == "verifier default")
+        #expect(book.anonymousAccount == nil && claim(book, "default") == "verifier default")
         closed.isEnabled = false
         #expect(claim(AccessPolicy(state(.accept, [closed])), "default") == "nobody")
     }
@@ -88,7 +88,7 @@ import Testing
         #expect(before.successor(of: login)?.name == "app")
         #expect(AccessPolicy(state(.accept, [])).successor(of: login) == nil)
         // The one of the setting goes on until the cluster has its own.
-        let everybody = before.login(as: try #require(before.stranger), matching: [9])
+        let everybody = before.login(as: try #require(before.anonymousAccount), matching: [9])
         #expect(AccessPolicy(state(.require, [])).successor(of: everybody)?.isFree == true)
         let other = AccessPolicy(state(.accept, [User(name: "default", rules: rules)]))
         #expect(other.successor(of: everybody)?.isFree == false)

@@ -33,7 +33,7 @@ import Testing
         let verdict = checks.check(
             Bytes(password.utf8), secret ?? .verifiers([verifier]),
             from: PasswordChecks.Source(user: "anna", host: host),
-            PasswordChecks.Asker(isWaiting: { isWaiting }) { [answers, loop] match in
+            PasswordChecks.Waiter(isWaiting: { isWaiting }) { [answers, loop] match in
                 answers.given.append(match != nil)
                 if answers.given.count == answers.wanted { loop.stop() }
             })
@@ -70,7 +70,7 @@ import Testing
             _ = checks.check(
                 Bytes(password.utf8), .texts([Bytes("right".utf8)]),
                 from: PasswordChecks.Source(user: "anna", host: host),
-                PasswordChecks.Asker(isWaiting: { true }) { [answers, loop] match in
+                PasswordChecks.Waiter(isWaiting: { true }) { [answers, loop] match in
                     order.append("\(name) \(match != nil)")
                     answers.given.append(match != nil)
                     if answers.given.count == answers.wanted { loop.stop() }
@@ -89,7 +89,7 @@ import Testing
         _ = checks.check(
             Bytes("right".utf8), .verifiers([verifier]),
             from: .init(user: "anna", host: "10.0.0.7"),
-            PasswordChecks.Asker(isWaiting: { true }) { _ in
+            PasswordChecks.Waiter(isWaiting: { true }) { _ in
                 for password in ["a", "b", "right"] { #expect(!ask(password, from: "10.0.0.66")) }
                 #expect(ask("right"))
             })

@@ -8,7 +8,7 @@ struct AccessPolicy {
     /// The outcome of a login with a name and password.
     enum Claim {
         /// The login succeeds without a password.
-        case welcome(Account)
+        case accepted(Account)
         /// The login succeeds if the password matches this secret.
         case password(PasswordCheck.Secret, Account)
         /// The login fails whatever the password is.
@@ -33,7 +33,7 @@ struct AccessPolicy {
     /// The CAs that are no longer trusted, in DER.
     let formerAuthorities: [Bytes]
     /// Used if there is no user `default`. Has the permissions of a cluster without users.
-    private let everybody = Account(free: User.defaultName)
+    private let implicitDefault = Account(free: User.defaultName)
 
     init(
         _ state: SecurityState = SecurityState(), ownPasswords: [Bytes] = [],
@@ -62,12 +62,14 @@ struct AccessPolicy {
     private var hasClients: Bool { state.users.contains { $0.role != .admin } }
 
     /// The account of a client that has presented no credentials; nil if clients must authenticate.
-    var stranger: Account? { hasDefaultUser || ownPasswords.isEmpty ? formerStranger : nil }
+    var anonymousAccount: Account? {
+        hasDefaultUser || ownPasswords.isEmpty ? formerAnonymousAccount : nil
+    }
 
     /// The account of a client without credentials that connected before `auth.password` was set.
-    var formerStranger: Account? {
+    var formerAnonymousAccount: Account? {
         guard state.mode != .require else { return nil }
-        guard let user = state.user(named: User.defaultName) else { return everybody }
+        guard let user = state.user(named: User.defaultName) else { return implicitDefault }
         return user.passwords.isEmpty ? accounts[user.name] : nil
     }
 
@@ -84,7 +86,7 @@ struct AccessPolicy {
         guard let verifier = login.verifier else {
             // `auth.password` holds one password, so rotating it relies on sessions surviving a reload.
             // It counts for nothing once the cluster has a user `default`.
-            return hasDefaultUser ? formerStranger : everybody
+            return hasDefaultUser ? formerAnonymousAccount : implicitDefault
         }
         return accounts[login.user].flatMap { $0.verifiers.contains(verifier) ? $0 : nil }
     }
@@ -100,17 +102,17 @@ struct AccessPolicy {
             }
             // Others without a password have a certificate.
             return name == User.defaultName && state.mode != .require
-                ? .welcome(account) : .unknownUser
+                ? .accepted(account) : .unknownUser
         }
         guard ownPasswords.isEmpty || hasDefaultUser else {
             return name == User.defaultName
-                ? .password(.texts(ownPasswords), everybody) : .unknownUser
+                ? .password(.texts(ownPasswords), implicitDefault) : .unknownUser
         }
         // Client libraries send a configured user name even where none is required.
-        guard !hasDefaultUser, name == User.defaultName || !hasClients, let stranger else {
+        guard !hasDefaultUser, name == User.defaultName || !hasClients, let anonymousAccount else {
             return .unknownUser
         }
-        return .welcome(stranger)
+        return .accepted(anonymousAccount)
     }
 
     /// The account of a certificate; nil for daemons, which are not clients. Throws

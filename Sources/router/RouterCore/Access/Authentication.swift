@@ -50,17 +50,19 @@ struct Authentication {
         isFree = account?.isFree ?? false
     }
 
-    /// `judged` caches accounts by certificate: thousands of clients may share one, and its signature may have to be
+    /// `accountCache` caches accounts by certificate: thousands of clients may share one, and its signature may have to be
     /// checked.
-    func renewal(under access: AccessPolicy, judged: inout [Bytes: Account?]) -> Renewal {
+    func renewal(under access: AccessPolicy, accountCache: inout [Bytes: Account?]) -> Renewal {
         guard !isBarred else { return .proceed(nil, .none) }
         let successor: Account?
         switch credential {
-        case .none: return .proceed(account == nil ? access.stranger : access.formerStranger, .none)
+        case .none:
+            return .proceed(
+                account == nil ? access.anonymousAccount : access.formerAnonymousAccount, .none)
         case .password(let login): successor = access.successor(of: login)
         case .certificate(let certificate):
-            successor = judged[certificate.der, default: try? access.account(of: certificate)]
-            judged.updateValue(successor, forKey: certificate.der)
+            successor = accountCache[certificate.der, default: try? access.account(of: certificate)]
+            accountCache.updateValue(successor, forKey: certificate.der)
         }
         return successor == nil ? .disconnect : .proceed(successor, credential)
     }

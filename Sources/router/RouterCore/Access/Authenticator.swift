@@ -36,7 +36,7 @@ final class Authenticator {
             router.statistics.handshakes += 1
         }
         connection.authentication.identify(isBarred: connection.lacksRequiredTLS)
-        setAccount(connection.authentication.isBarred ? nil : router.access.stranger, .none)
+        setAccount(connection.authentication.isBarred ? nil : router.access.anonymousAccount, .none)
         guard let certificate = connection.transport.certificate else { return }
         do throws(DatabaseError) {
             guard let known = try router.access.account(of: certificate) else { return }
@@ -52,11 +52,12 @@ final class Authenticator {
         }
     }
 
-    /// Checks the client again after users or settings have changed. `judged` caches accounts by certificate.
-    func accessDidChange(judged: inout [Bytes: Account?]) {
+    /// Checks the client again after users or settings have changed. `accountCache` caches accounts by certificate.
+    func accessDidChange(accountCache: inout [Bytes: Account?]) {
         guard connection.authentication.isIdentified else { return classifySilentClient() }
         connection.authentication.identify(isBarred: connection.lacksRequiredTLS)
-        switch connection.authentication.renewal(under: router.access, judged: &judged) {
+        switch connection.authentication.renewal(under: router.access, accountCache: &accountCache)
+        {
         case .proceed(let successor, let credential):
             let former = connection.account
             setAccount(successor, credential)
@@ -101,7 +102,7 @@ final class Authenticator {
         {
             return identify()
         }
-        setLoginPending(router.access.stranger == nil || connection.lacksRequiredTLS)
+        setLoginPending(router.access.anonymousAccount == nil || connection.lacksRequiredTLS)
     }
 
     /// Ends the session if its login is overdue or its certificate has expired. Called once per `interval`.
@@ -141,10 +142,10 @@ final class Authenticator {
 
     // MARK: Passwords
 
-    /// Checks a password while other clients are served. After success `welcome` must finish the slot that it gets.
+    /// Checks a password while other clients are served. After success `onSuccess` must finish the slot that it gets.
     /// Precondition: the command is a barrier.
     func logIn(
-        _ user: Bytes, _ password: Bytes, _ welcome: @escaping (UInt32) -> Void
+        _ user: Bytes, _ password: Bytes, _ onSuccess: @escaping (UInt32) -> Void
     ) {
         guard !router.access.isUninitialized else {
             return pipeline.reply(AccessPolicy.uninitialized)
@@ -161,21 +162,21 @@ final class Authenticator {
         let slot = pipeline.openSlot(.other)
         let secret: PasswordCheck.Secret
         switch router.access.claim(name) {
-        case .welcome(let stranger):
-            setAccount(stranger, .none)
-            return welcome(slot)
+        case .accepted(let anonymousAccount):
+            setAccount(anonymousAccount, .none)
+            return onSuccess(slot)
         case .password(let wanted, _): secret = wanted
         case .unknownUser: secret = .none
         }
         let destination = pipeline.destination(slot, 0)
         let end: (Bytes?) -> Void = { [weak self] in
-            self?.endLogin(as: name, password, secret, match: $0, slot: slot, welcome)
+            self?.endLogin(as: name, password, secret, match: $0, slot: slot, onSuccess)
         }
         let verdict = router.host.checkPassword(
             password, secret, user: name, host: connection.address.host,
-            PasswordCheck.Asker(
+            PasswordCheck.Waiter(
                 isWaiting: { [weak self] in self?.pipeline.isWaiting(for: destination) ?? false },
-                response: end))
+                completion: end))
         switch verdict {
         case .accepted(let match): end(match)
         case .pending: pipeline.beginBarrier()
@@ -194,7 +195,7 @@ final class Authenticator {
 
     private func endLogin(
         as name: String, _ password: Bytes, _ secret: PasswordCheck.Secret, match: Bytes?,
-        slot: UInt32, _ welcome: (UInt32) -> Void
+        slot: UInt32, _ onSuccess: (UInt32) -> Void
     ) {
         // TLS may have become mandatory during the check.
         guard !connection.authentication.isBarred else {
@@ -213,7 +214,7 @@ final class Authenticator {
         setAccount(account, .password(login))
         router.statistics.passwordLogins += 1
         logFormerPassword(password, account)
-        welcome(slot)
+        onSuccess(slot)
     }
 
     private func logFormerPassword(_ password: Bytes, _ account: Account) {

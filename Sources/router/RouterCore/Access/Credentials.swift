@@ -35,10 +35,10 @@ public enum PasswordCheck {
     }
 
     /// A client that waits for a check. The check is skipped once no client waits for it.
-    public struct Asker {
+    public struct Waiter {
         public var isWaiting: () -> Bool
         /// Receives the entry of the secret that the password matched, or nil if the password is wrong.
-        public var response: (_ match: Bytes?) -> Void
+        public var completion: (_ match: Bytes?) -> Void
     }
 
     public enum Verdict: Equatable, Sendable {

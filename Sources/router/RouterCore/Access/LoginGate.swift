@@ -58,14 +58,14 @@ public struct LoginGate {
     private var trusted: [Source: KnownPasswords] = [:]
     private var trustedCount = 0
     private var throttle = LoginThrottle()
-    private var askers: [Attempt: [PasswordCheck.Asker]] = [:]
+    private var waiters: [Attempt: [PasswordCheck.Waiter]] = [:]
     private var waitingByAddress: [SocketAddress: Int] = [:]
 
     public init() {}
 
     /// Decides how an attempt is checked. `isPlainText` means that the secret can be compared without hashing.
     public mutating func admit(
-        _ attempt: Attempt, isPlainText: Bool, asker: PasswordCheck.Asker, now: Instant
+        _ attempt: Attempt, isPlainText: Bool, waiter: PasswordCheck.Waiter, now: Instant
     ) -> Decision {
         let (code, source) = (attempt.code, attempt.source)
         if let match = right[code], trusted[source]?.skipsDelay(code, now: now) == true {
@@ -74,11 +74,11 @@ public struct LoginGate {
         if wrong.contains(code) { return .refuse(after: Self.repeatedDelay) }
         let waiting = waitingByAddress[source.address] ?? 0
         let totalMax = Self.waitingMax + (waiting == 0 ? Self.waitingReserve : 0)
-        let isFull = waiting >= Self.waitingPerAddressMax || askers.count >= totalMax
-        guard askers[attempt] == nil else {
+        let isFull = waiting >= Self.waitingPerAddressMax || waiters.count >= totalMax
+        guard waiters[attempt] == nil else {
             // Otherwise the one guess that is not refused would be the application's password.
             if isFull, trusted[source]?.isSuspended(now: now) == true { return .overloaded }
-            askers[attempt]?.append(asker)
+            waiters[attempt]?.append(waiter)
             return .joined
         }
         trusted[source]?.countAttempt(code, now: now)
@@ -91,14 +91,14 @@ public struct LoginGate {
             record(attempt, match: match, now: now)
             return .accept(match: match)
         }
-        askers[attempt] = [asker]
+        waiters[attempt] = [waiter]
         waitingByAddress[source.address] = waiting + 1
         return .verify(after: delay)
     }
 
     /// Whether a client still waits for the result.
     public func isAwaited(_ attempt: Attempt) -> Bool {
-        askers[attempt]?.contains { $0.isWaiting() } ?? false
+        waiters[attempt]?.contains { $0.isWaiting() } ?? false
     }
 
     public func knownMatch(of attempt: Attempt) -> Bytes? { right[attempt.code] }
@@ -121,9 +121,9 @@ public struct LoginGate {
     }
 
     /// Ends an attempt that was to be verified.
-    public mutating func removeAskers(of attempt: Attempt) -> [PasswordCheck.Asker] {
+    public mutating func removeWaiters(of attempt: Attempt) -> [PasswordCheck.Waiter] {
         let address = attempt.source.address
         waitingByAddress[address] = waitingByAddress[address].flatMap { $0 > 1 ? $0 - 1 : nil }
-        return askers.removeValue(forKey: attempt) ?? []
+        return waiters.removeValue(forKey: attempt) ?? []
     }
 }

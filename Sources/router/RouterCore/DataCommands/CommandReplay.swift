@@ -34,7 +34,7 @@ final class CommandReplay {
     /// Opens the slot of a command that is one operation, and retains the command.
     func open(_ command: ParsedCommand, _ id: CommandID) -> Destination {
         let slot = pipeline.openSlot(id, hasValues: id.traits.scansHash)
-        pipeline.replies[slot].isKept = true
+        pipeline.replies[slot].isRetained = true
         var encoded: Bytes = []
         encoded.reserveCapacity(command.byteCount + 32)
         command.encode(into: &encoded)

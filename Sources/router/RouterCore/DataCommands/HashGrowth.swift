@@ -21,9 +21,9 @@ struct HashGrowth {
     /// The bytes of writes that one client may have in flight. Those of several clients, plus what `admits` allows, must fit
     /// into a record.
     static let burstBytesMax = 128 << 10
-    /// A large hash is converted after this time, or after `patientBytes` more have been written to it.
-    private static let patience = Nanoseconds.seconds(1)
-    private static let patientBytes = 64 << 10
+    /// A large hash is converted after this time, or after `conversionBytes` more have been written to it.
+    private static let conversionDelay = Nanoseconds.seconds(1)
+    private static let conversionBytes = 64 << 10
     /// Writes to a large hash beyond this many bytes wait for its table.
     private static let byteCountMax = 256 << 10
     /// How long a failed conversion is not retried, and how long a hash counts as large.
@@ -42,7 +42,9 @@ struct HashGrowth {
         case .asked: return false
         case .refused(let end) where now < end: return false
         case .large(let start) where !isNew:
-            guard now - start >= Self.patience || hashes[name]!.byteCount >= Self.patientBytes
+            guard
+                now - start >= Self.conversionDelay
+                    || hashes[name]!.byteCount >= Self.conversionBytes
             else { return false }
             hashes[name]!.stage = .asked
             return true
@@ -56,7 +58,7 @@ struct HashGrowth {
 
     /// Entries are not evicted early, since among many hashes none would then stay long enough to be converted.
     private mutating func hasSpace(now: Instant) -> Bool {
-        if hashes.count >= Self.hashesMax, now - sweptAt >= Self.patience {
+        if hashes.count >= Self.hashesMax, now - sweptAt >= Self.conversionDelay {
             sweptAt = now
             hashes = hashes.filter { _, hash in
                 switch hash.stage {

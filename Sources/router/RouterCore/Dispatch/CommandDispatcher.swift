@@ -70,7 +70,7 @@ final class CommandDispatcher {
         pipeline.recorder.admit()
         connection.profile.tableProbe.observe(id)
         guard !id.definition.spec.needsLoggedUpdates || router.hasPlainKeys else {
-            return tableWaiter.refuseLevel(command)
+            return tableWaiter.refuseAtVersion1(command)
         }
         let isEvaluated = isEvaluated(command, id)
         if !isEvaluated, keyspace.isBarrier(command, id) {

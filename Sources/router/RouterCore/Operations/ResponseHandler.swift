@@ -73,7 +73,7 @@ final class ResponseHandler: PipelineDelegate {
         if droppedTables.receiveLookup(destination, response) { return }
         let slot = pipeline.replies[destination.slot]
         let id = CommandID(rawValue: slot.kind)
-        if slot.isKept { return receiveReplayable(destination, id, response) }
+        if slot.isRetained { return receiveReplayable(destination, id, response) }
         if response.error == .isTable, let table = response.claimant,
             replay.hasOvertakenDrop(of: table, destination.slot)
         {

@@ -150,7 +150,7 @@ final class TableWaiter {
 
     // MARK: Confirming the map
 
-    func refuseLevel(_ command: ParsedCommand) {
+    func refuseAtVersion1(_ command: ParsedCommand) {
         guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
             return confirmMap(command)
         }

@@ -71,7 +71,7 @@ struct QueuedCommand {
     }
 
     /// Turns EVALSHA into EVAL.
-    mutating func hintReplica(_ source: Bytes, in command: ParsedCommand) {
+    mutating func inlineScript(_ source: Bytes, in command: ParsedCommand) {
         var head: Bytes = []
         CommandEncoder.appendHeader(command.count, to: &head)
         CommandEncoder.append(argument: Bytes((isWrite ? "EVAL" : "EVAL_RO").utf8), to: &head)

@@ -67,7 +67,7 @@ final class ScriptResolver {
         case .scriptByDigest:
             _ = try ScriptCommands.keys(of: command)
             guard let source = source(for: command, enqueue) else { return false }
-            queued.hintReplica(source, in: command)
+            queued.inlineScript(source, in: command)
             queued.scriptDigest = ScriptCommands.digest(command[1])
             return true
         case .scriptLoad:

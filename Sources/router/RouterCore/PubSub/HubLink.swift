@@ -11,7 +11,7 @@ final class HubLink {
     /// How long publications wait for subscribers to reconnect to a new hub.
     static let resubscribeTime = Nanoseconds.milliseconds(200)
     /// How long a former hub may take to respond to its last batch, which holds up the next one.
-    static let formerHubPatience = Nanoseconds.seconds(1)
+    static let formerHubTimeout = Nanoseconds.seconds(1)
 
     private struct Address: Equatable {
         let node: NodeID
@@ -219,7 +219,7 @@ final class HubLink {
         publishAt = nil
         if let deadline = flight?.deadline {
             flight?.isOrphaned = true
-            flight?.deadline = min(deadline, now + Self.formerHubPatience)
+            flight?.deadline = min(deadline, now + Self.formerHubTimeout)
         }
         router.subscribers.closeAll()
     }

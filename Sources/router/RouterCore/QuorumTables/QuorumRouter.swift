@@ -63,7 +63,7 @@ public struct QuorumCounters: Sendable {
 /// each request of an operation only once, since an open connection loses nothing.
 public struct QuorumRouter {
     /// Identifies the operations of one client on one key, which must run in order.
-    struct Turn: Hashable {
+    struct QueueKey: Hashable {
         var client: UInt32
         var shard: ShardID
         var key: Bytes
@@ -78,7 +78,7 @@ public struct QuorumRouter {
         let group: GroupID
         let shard: ShardID
         /// The queue that the operation belongs to; nil for a list.
-        let turn: Turn?
+        let queueKey: QueueKey?
         /// Nil once the client has its response, or has left.
         var destination: Destination?
         let submitted: Instant
@@ -93,7 +93,7 @@ public struct QuorumRouter {
         /// The operation has waited for an owner after the client got its response.
         var isLate = false
 
-        var key: Bytes { turn?.key ?? [] }
+        var key: Bytes { queueKey?.key ?? [] }
     }
 
     /// An outstanding request to a replica.
@@ -146,11 +146,11 @@ public struct QuorumRouter {
     private var running: [UInt64: Running] = [:]
     private var lastSerial: UInt64 = 0
     /// For each key with a running operation, the serials of the client's operations that wait behind it.
-    private var turns: [Turn: [UInt64]] = [:]
+    private var queues: [QueueKey: [UInt64]] = [:]
     /// The serials of the operations that have reached the front of their queue.
     private var ready: [UInt64] = []
     /// The times at which each operation is checked for a timeout, in ascending order.
-    private var looks: [(at: Instant, serial: UInt64)] = []
+    private var wakeUps: [(at: Instant, serial: UInt64)] = []
     /// The outstanding requests by number. They are always visited in ascending order.
     private var messages: [UInt64: Message] = [:]
     private var lastNumber: UInt64 = 0
@@ -176,10 +176,10 @@ public struct QuorumRouter {
         clock = QuorumOperation.Clock(number: number)
         hasNumber = true
         // The others wait for the first of their turn.
-        var seen: Set<Turn> = []
+        var seen: Set<QueueKey> = []
         for serial in running.keys.sorted() {
-            guard let one = running[serial], one.destination != nil, let turn = one.turn,
-                seen.insert(turn).inserted, one.work.isWaiting
+            guard let one = running[serial], one.destination != nil, let queueKey = one.queueKey,
+                seen.insert(queueKey).inserted, one.work.isWaiting
             else { continue }
             ready.append(serial)
         }
@@ -197,21 +197,21 @@ public struct QuorumRouter {
         guard let table = map.tables[route.table], let policy = table.quorum else {
             return Self.tableIsGone
         }
-        let turn = Turn(
+        let queueKey = QueueKey(
             client: destination.client, shard: route.location.shard,
             key: table.partitioning.routedKey(key))
         let one = Running(
             work: .waiting(goal), table: table.id, tableName: table.name, policy: policy,
             group: route.location.group,
-            shard: turn.shard, turn: turn, destination: destination, submitted: now,
+            shard: queueKey.shard, queueKey: queueKey, destination: destination, submitted: now,
             deadline: now + tuning.requestDeadline,
-            byteCount: Self.operationBytes + turn.key.count + goal.byteCount)
+            byteCount: Self.operationBytes + queueKey.key.count + goal.byteCount)
         if let error = admit(one, now: now) { return error }
         if case .read = goal { counters.reads += 1 } else { counters.writes += 1 }
-        if turns[turn] != nil {
-            turns[turn]!.append(lastSerial)
+        if queues[queueKey] != nil {
+            queues[queueKey]!.append(lastSerial)
         } else {
-            turns[turn] = []
+            queues[queueKey] = []
             ready.append(lastSerial)
             beginReady(now: now, map, into: &effects)
         }
@@ -230,11 +230,11 @@ public struct QuorumRouter {
         let group = route.location.group
         let listing = QuorumListing(
             page, policy: policy, placement: arrange(placement, of: group, lastSerial + 1, map),
-            patience: tuning.replicaPatience, deadline: deadline, now: now)
+            patience: tuning.replicaTimeout, deadline: deadline, now: now)
         let one = Running(
             work: .page(listing), table: table.id, tableName: table.name, policy: policy,
             group: group,
-            shard: route.location.shard, turn: nil, destination: destination, submitted: now,
+            shard: route.location.shard, queueKey: nil, destination: destination, submitted: now,
             deadline: deadline, byteCount: Self.operationBytes)
         if let error = admit(one, now: now) { return error }
         counters.pages += 1
@@ -257,7 +257,7 @@ public struct QuorumRouter {
         pendingOperations += 1
         if let destination = one.destination { waiting[destination.client, default: 0] += 1 }
         running[lastSerial] = one
-        look(at: lastSerial, now + tuning.replicaPatience)
+        scheduleWakeUp(at: lastSerial, now + tuning.replicaTimeout)
         return nil
     }
 
@@ -267,7 +267,7 @@ public struct QuorumRouter {
         for serial in running.keys.sorted() where running[serial]!.destination?.client == client {
             running[serial]!.destination = nil
             pendingOperations -= 1
-            if let turn = running[serial]!.turn { turns[turn] = nil }
+            if let queueKey = running[serial]!.queueKey { queues[queueKey] = nil }
             if running[serial]!.work.isWaiting { remove(serial) }
         }
     }
@@ -364,7 +364,7 @@ public struct QuorumRouter {
             one.destination != nil && map.tables[one.table]?.name ?? one.tableName != one.tableName
         }.sorted { $0.key < $1.key }
         // All turns first: those of one table may be reused for the other.
-        for case let turn? in renamed.map(\.value.turn) { turns[turn] = nil }
+        for case let queueKey? in renamed.map(\.value.queueKey) { queues[queueKey] = nil }
         for (serial, one) in renamed {
             if let error = resubmit(one, now: now, map, into: &effects) {
                 end(serial, .failed(error), into: &effects)
@@ -400,14 +400,14 @@ public struct QuorumRouter {
     }
 
     /// When `advance` must be called next.
-    var nextWake: Instant? { looks.first?.at }
+    var nextWake: Instant? { wakeUps.first?.at }
 
     mutating func advance(
         now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
         forgetOldMessages(now: now)
-        let due = Array(looks.prefix { $0.at <= now })
-        looks.removeFirst(due.count)
+        let due = Array(wakeUps.prefix { $0.at <= now })
+        wakeUps.removeFirst(due.count)
         for (_, serial) in due {
             guard let one = running[serial] else { continue }
             if let wakeAt = one.work.wakeAt, wakeAt <= now {
@@ -421,15 +421,16 @@ public struct QuorumRouter {
                 step(serial, now: now, map, into: &effects) { work, key, _, steps in
                     work.tick(key, now: now, into: &steps)
                 }
-            } else if let turn = one.turn, one.work.isWaiting, !one.isJoined, one.deadline <= now,
-                turns[turn]?.contains(serial) == false
+            } else if let queueKey = one.queueKey, one.work.isWaiting, !one.isJoined,
+                one.deadline <= now,
+                queues[queueKey]?.contains(serial) == false
             {
                 // Nothing is before it, so it waits for the number.
                 finish(serial, .failed(Self.hasNoNumber), into: &effects)
                 remove(serial)
             }
             if let left = running[serial] {
-                look(at: serial, left.work.wakeAt ?? now + tuning.replicaPatience)
+                scheduleWakeUp(at: serial, left.work.wakeAt ?? now + tuning.replicaTimeout)
             }
         }
         beginReady(now: now, map, into: &effects)
@@ -467,7 +468,7 @@ public struct QuorumRouter {
             QuorumOperation(
                 joined.goal, count: joined.count, policy: one.policy,
                 placement: arrange(placement, of: one.group, serial, map),
-                patience: tuning.replicaPatience, deadline: one.deadline, now: now))
+                patience: tuning.replicaTimeout, deadline: one.deadline, now: now))
         step(serial, now: now, map, into: &effects) { work, key, _, steps in
             work.tick(key, now: now, into: &steps)
         }
@@ -477,7 +478,9 @@ public struct QuorumRouter {
     private mutating func join(
         _ goal: QuorumOperation.Goal, of serial: UInt64
     ) -> (goal: QuorumOperation.Goal, count: UInt32) {
-        guard let turn = running[serial]?.turn, let others = turns[turn], !others.isEmpty else {
+        guard let queueKey = running[serial]?.queueKey, let others = queues[queueKey],
+            !others.isEmpty
+        else {
             return (goal, 1)
         }
         var joined = [JoinedOperation(serial: serial, goal: goal)]
@@ -487,7 +490,7 @@ public struct QuorumRouter {
             joined.append(JoinedOperation(serial: other, goal: next))
         }
         guard joined.count > 1 else { return (goal, 1) }
-        turns[turn]!.removeFirst(joined.count - 1)
+        queues[queueKey]!.removeFirst(joined.count - 1)
         running[serial]!.joined = joined
         return JoinedOperation.whole(of: joined)
     }
@@ -567,13 +570,13 @@ public struct QuorumRouter {
                 if other != serial { remove(other) }
             }
         }
-        guard let turn = one.turn, var others = turns[turn] else { return }
+        guard let queueKey = one.queueKey, var others = queues[queueKey] else { return }
         guard !others.isEmpty else {
-            turns[turn] = nil
+            queues[queueKey] = nil
             return
         }
         ready.append(others.removeFirst())
-        turns[turn] = others
+        queues[queueKey] = others
     }
 
     private mutating func end(
@@ -617,9 +620,9 @@ public struct QuorumRouter {
         }
     }
 
-    private mutating func look(at serial: UInt64, _ time: Instant) {
+    private mutating func scheduleWakeUp(at serial: UInt64, _ time: Instant) {
         // The queue stays sorted, because an entry that is due before the last one is delayed until then.
-        looks.append((max(time, looks.last?.at ?? .origin), serial))
+        wakeUps.append((max(time, wakeUps.last?.at ?? .origin), serial))
     }
 
     /// Orders owners by preference: reachable and responsive first, then the nearest. Equal ones take turns.

@@ -36,10 +36,10 @@ extension Router {
     }
 
     private func generateNumber() {
-        guard !isDrawingNumber else { return }
-        isDrawingNumber = true
+        guard !isRequestingNumber else { return }
+        isRequestingNumber = true
         host.requestSequencerID { [unowned self] number in
-            isDrawingNumber = false
+            isRequestingNumber = false
             guard let number else { return }
             tick()
             quorum.setNumber(number, now: now, core.map, into: &quorumEffects)

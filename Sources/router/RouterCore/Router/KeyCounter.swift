@@ -8,11 +8,11 @@ import WireProtocol
 
 final class KeyCounter {
     /// How long after the start of a count INFO waits for it.
-    static let patience = Nanoseconds.milliseconds(250)
+    static let waitMax = Nanoseconds.milliseconds(250)
     /// After a count, a database is not counted again for this multiple of the count's duration.
-    private static let assignmentDivisor: UInt64 = 20
+    private static let pauseFactor: UInt64 = 20
     /// Idle time that can be saved up, so that quick counts need no pause.
-    private static let savingsMax = Nanoseconds.seconds(2)
+    private static let idleCreditMax = Nanoseconds.seconds(2)
     private static let pauseAfterFailure = Nanoseconds.seconds(1)
 
     private struct Count {
@@ -34,7 +34,7 @@ final class KeyCounter {
         /// The last count took longer than `waitMax`.
         var isSlow = false
         /// The next count may start `idleCreditMax` before this time.
-        var restsUntil = Instant.origin
+        var pausedUntil = Instant.origin
     }
 
     private unowned let router: Router
@@ -59,7 +59,7 @@ final class KeyCounter {
         guard router.formatVersion >= .incrementalCounts else { return }
         for index in databases.indices
         where databases[index].running == nil && table(of: databases[index].id) != nil
-            && databases[index].restsUntil <= router.now + Self.savingsMax
+            && databases[index].pausedUntil <= router.now + Self.idleCreditMax
         {
             start(index)
         }
@@ -76,7 +76,7 @@ final class KeyCounter {
     /// Whether a count is running that is expected to end soon.
     var isWorthAwaiting: Bool { firstAwaited != nil }
 
-    /// Calls `completion` in a later event, when the running counts have ended or outlasted `patience`.
+    /// Calls `completion` in a later event, when the running counts have ended or outlasted `waitMax`.
     /// Precondition: `isWorthAwaiting`.
     func notify(_ completion: @escaping () -> Void) { waiters.append((lastSerial, completion)) }
 
@@ -99,7 +99,7 @@ final class KeyCounter {
         databases[index].running = Count(
             walk: walk, serial: serial, began: router.now, lastPageAt: router.now,
             isAwaited: !databases[index].isSlow)
-        router.host.schedule(after: Self.patience) { [weak self] in
+        router.host.schedule(after: Self.waitMax) { [weak self] in
             guard let self, databases[index].running?.serial == serial else { return }
             router.tick()
             databases[index].running!.isAwaited = false
@@ -161,12 +161,12 @@ final class KeyCounter {
         if isComplete {
             databases[index].result = table(of: databases[index].id).map { ($0, count.walk.count) }
         }
-        databases[index].isSlow = router.now - count.began >= Self.patience
+        databases[index].isSlow = router.now - count.began >= Self.waitMax
         // Waiting in vain for a leader has cost the nodes nothing.
-        let pause = (count.lastPageAt - count.began) * Self.assignmentDivisor
+        let pause = (count.lastPageAt - count.began) * Self.pauseFactor
         let earliest =
-            isComplete ? count.began : router.now + Self.savingsMax + Self.pauseAfterFailure
-        databases[index].restsUntil = max(databases[index].restsUntil, earliest) + pause
+            isComplete ? count.began : router.now + Self.idleCreditMax + Self.pauseAfterFailure
+        databases[index].pausedUntil = max(databases[index].pausedUntil, earliest) + pause
         releaseWaiters()
     }
 

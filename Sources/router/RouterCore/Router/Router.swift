@@ -11,13 +11,13 @@ public final class Router {
     public enum Shutdown {
         case none
         /// Each session closes as soon as that loses no command.
-        case parting
+        case closingIdle
         /// Sessions read no more, and close when they have answered.
         case draining
     }
 
     /// How long a busy client may take to send another command, whose reply then closes its connection.
-    public static let partingTime = Nanoseconds.milliseconds(100)
+    public static let idleCloseDelay = Nanoseconds.milliseconds(100)
     /// A client that disconnects after waiting this long for a response is taken to have timed out.
     private static let clientTimeoutMin = Nanoseconds.milliseconds(100)
     private static let statusInterval = Nanoseconds.milliseconds(100)
@@ -40,13 +40,13 @@ public final class Router {
     @exclusivity(unchecked) private var effects = RouterEffects()
     public internal(set) var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
-    var isDrawingNumber = false
+    var isRequestingNumber = false
     /// Identifies this run of the router in the numbers of its writes.
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
     /// Callers that wait to learn whether a table is gone, or for one to be created.
-    private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
+    private var waiters: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations:
         [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
 
@@ -120,8 +120,10 @@ public final class Router {
     private func renewAccess(_ state: SecurityState, _ formerAuthorities: [Bytes]) {
         access = AccessPolicy(
             state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
-        var judged: [Bytes: Account?] = [:]
-        for session in clients.all { session.authenticator.accessDidChange(judged: &judged) }
+        var accountCache: [Bytes: Account?] = [:]
+        for session in clients.all {
+            session.authenticator.accessDidChange(accountCache: &accountCache)
+        }
     }
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
@@ -246,21 +248,21 @@ public final class Router {
     }
 
     /// A node reports the outcomes of writes that a former leader has not answered.
-    public func receiveFates(from node: NodeID, _ body: UnsafeRawBufferPointer)
+    public func receiveResolutions(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
         tick()
         var reader = ByteReader(body)
         let group: GroupID = try reader.read()
         let term: Term = try reader.read()
-        var fates: [WriteResolution] = []
+        var resolutions: [WriteResolution] = []
         var responses: [(write: Response, read: Response, headByteCount: Int)] = []
         while !reader.isAtEnd {
             let serial = try reader.readUInt32()
             let response = try Response(from: &reader)
             let headByteCount = Int(try reader.readUInt8())
             let hasPrevious = headByteCount > 0
-            fates.append(
+            resolutions.append(
                 WriteResolution(
                     token: response.token, serial: serial, error: response.error,
                     hasPrevious: hasPrevious))
@@ -274,7 +276,7 @@ public final class Router {
             responses.append((response, previous, headByteCount))
         }
         let verdicts = core.receive(
-            fates, from: node, of: group, in: term, now: now, into: &effects)
+            resolutions, from: node, of: group, in: term, now: now, into: &effects)
         for (response, verdict) in zip(responses, verdicts) {
             for read in verdict.reads {
                 var reply = response.read
@@ -337,8 +339,8 @@ public final class Router {
 
     /// Asks a controller whether a claiming table is newer than the map, or dropped. Concurrent callers share one request.
     func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
-        guard askers[table] == nil else { return askers[table]!.append(then) }
-        askers[table] = [then]
+        guard waiters[table] == nil else { return waiters[table]!.append(then) }
+        waiters[table] = [then]
         confirmMap(about: table)
     }
 
@@ -350,7 +352,7 @@ public final class Router {
                 return confirmMap(about: table)
             }
             core.settle(table, isMapConfirmed: error == nil, now: now, into: &effects)
-            for asker in askers.removeValue(forKey: table) ?? [] { asker(error) }
+            for waiter in waiters.removeValue(forKey: table) ?? [] { waiter(error) }
         }
     }
 
@@ -422,7 +424,7 @@ public final class Router {
         if now - statusUpdatedAt >= Self.statusInterval { updateStatus() }
         switch shutdown {
         case .none: break
-        case .parting: for session in clients.all { session.closeIfIdle() }
+        case .closingIdle: for session in clients.all { session.closeIfIdle() }
         case .draining:
             subscribers.disconnectBacklogged()
             for session in clients.all { session.drain() }

@@ -52,7 +52,7 @@ public protocol RouterHost: AnyObject {
     var localAddress: SocketAddress { get }
     func checkPassword(
         _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
-        _ asker: PasswordCheck.Asker
+        _ waiter: PasswordCheck.Waiter
     ) -> PasswordCheck.Verdict
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
     /// Serves KV.READY: why clients should use another router, or nil.

@@ -50,10 +50,10 @@ struct PendingOperation {
     /// Its user has lost the permission for it, so it fails instead of being sent again.
     var isForbidden = false
     /// The operation is held until the client's earlier operation on the same key has ended, rather than until a time.
-    var waitsForTwin = false
+    var waitsForSameKey = false
     var flags: OperationFlags = []
     /// A hash of the client, the table and the key. It is set when the operation is held.
-    var twinHash: UInt64 = 0
+    var orderKey: UInt64 = 0
     var destination = Destination(client: 0, slot: 0, part: 0)
     var table = TableID.none
     var group = GroupID.none
@@ -82,17 +82,17 @@ struct PendingOperation {
     var previousOfClient = PendingOperation.none
     var nextOfClient = PendingOperation.none
     /// The links of the list of held operations with the same `orderKey`, in order of submission.
-    var previousTwin = PendingOperation.none
-    var nextTwin = PendingOperation.none
+    var previousOfKey = PendingOperation.none
+    var nextOfKey = PendingOperation.none
 
     var isWrite: Bool { code.isWrite }
     var isStale: Bool { flags.contains(.stale) }
     /// Whether the operation is exempt from its client's per-key order. All `lookMany` of a client count as reads of one key.
-    var isApart: Bool { code.isPlanned && code != .lookMany || isStale }
+    var isUnordered: Bool { code.isPlanned && code != .lookMany || isStale }
     /// Whether no client waits for the operation any more, although its index stays reserved for the node's response.
-    var isLeft: Bool { state == .abandoned || state == .unconfirmed }
+    var isDetached: Bool { state == .abandoned || state == .unconfirmed }
     /// Whether the operation was sent and has no known outcome.
-    var isUnderWay: Bool { state == .sent || state == .lost }
+    var isInFlight: Bool { state == .sent || state == .lost }
 }
 
 /// A client's pending operations, in order of submission.
@@ -108,7 +108,7 @@ struct ClientState {
     /// The router's route version when the client last had nothing unanswered.
     var routeVersion: UInt64 = 0
     /// The route version at which the client's operations in flight were added to `RequestRouter.earlierOrderKeys`.
-    var earlierTwinsVersion: UInt64 = 0
+    var earlierOrderKeysVersion: UInt64 = 0
 }
 
 /// The state of the connection to one node.

@@ -39,7 +39,7 @@ extension RequestRouter {
             // Numbers of tables are never used again.
             goneTables.insert(table)
         }
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
     mutating func rememberFormerNames(_ tables: [Table]) {
@@ -57,7 +57,7 @@ extension RequestRouter {
     ///
     /// A read that found the claim is held too if an earlier update of the key is in flight. That update will be
     /// refused, but its response comes later, because a node answers the reads of a log entry before its writes.
-    mutating func contest(
+    mutating func holdIfClaimed(
         _ table: TableID, _ index: UInt32, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
         let code = operations[Int(index)].code
@@ -71,7 +71,7 @@ extension RequestRouter {
         case .table: return false
         case .gone:
             hold(index, .staleEpoch, retryAt: now, now: now)
-            disown(table, index)
+            ignoreClaim(table, index)
         case .unknown:
             hold(index, .staleEpoch, now: now)
             if askedTables.insert(table).inserted { effects.unknownTables.append(table) }
@@ -80,7 +80,7 @@ extension RequestRouter {
     }
 
     /// Rewrites a held update so that it ignores the claim of the dropped `table`.
-    private mutating func disown(_ table: TableID, _ index: UInt32) {
+    private mutating func ignoreClaim(_ table: TableID, _ index: UInt32) {
         let renewed = withBytes(of: index) { bytes -> Bytes? in
             var reader = ByteReader(bytes)
             guard let encoding = try? OperationEncoding(from: &reader),

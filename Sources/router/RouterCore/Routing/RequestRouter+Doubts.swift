@@ -48,7 +48,7 @@ extension RequestRouter {
     mutating func findWritesInDoubt() {
         guard name != nil else { return }
         var groups: Set<GroupID> = []
-        forEachUnderWay { _, operation in
+        forEachInFlight { _, operation in
             guard operation.isNumbered, !groups.contains(operation.group),
                 let leader = map.leader(of: operation.group), leader.term > operation.leaderTerm
             else { return }
@@ -73,25 +73,25 @@ extension RequestRouter {
         guard let name, doubtful.contains(leader.group), map.leader(of: leader.group) == leader,
             let link = linkIndex(of: leader.node), links[Int(link)].isOpen
         else { return }
-        let twins = unansweredTwins()
+        let sameKey = pendingByKey()
         var writes: [WriteInquiry.Write] = []
-        var hopeless: [UInt32] = []
-        forEachUnderWay { index, operation in
+        var unresolvable: [UInt32] = []
+        forEachInFlight { index, operation in
             guard operation.group == leader.group, operation.isNumbered else { return }
             if operation.leaderTerm == leader.term {
                 // It still leads, and may yet read what was lost on the way to it.
-                if operation.state == .lost { hopeless.append(index) }
+                if operation.state == .lost { unresolvable.append(index) }
             } else if operation.state == .lost || operation.link != link {
                 writes.append(
                     WriteInquiry.Write(
                         token: index, serial: UInt32(truncatingIfNeeded: operation.serial),
                         after: operation.after,
-                        wantsPrevious: twins[twinHash(index)]!.haveReads))
+                        wantsPrevious: sameKey[orderKey(index)]!.haveReads))
             }
         }
-        for index in hopeless { failLost(index, at: leader.node, into: &effects) }
+        for index in unresolvable { failLost(index, at: leader.node, into: &effects) }
         // Others of their clients may have waited for these.
-        if !hopeless.isEmpty { retryHeld(now: now, isWorldChanged: true, into: &effects) }
+        if !unresolvable.isEmpty { retryHeld(now: now, routesChanged: true, into: &effects) }
         if writes.isEmpty { doubtful.remove(leader.group) }
         while !writes.isEmpty {
             let some = writes.prefix(WriteInquiry.writesMax)
@@ -121,79 +121,80 @@ extension RequestRouter {
     /// Handles the outcomes reported by `node`, which leads `group` in `term`, and returns the replies that each one
     /// yields. Writes that had no effect are sent again.
     mutating func receive(
-        _ fates: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
+        _ resolutions: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
         now: Instant,
         into effects: inout RouterEffects
     ) -> [ResolvedReplies] {
         stepTime = now
-        var twins = unansweredTwins()
-        let verdicts = fates.map { fate -> ResolvedReplies in
+        var sameKey = pendingByKey()
+        let verdicts = resolutions.map { resolution -> ResolvedReplies in
             let dropped = ResolvedReplies(write: .dropped)
-            guard fate.token < operations.count else { return dropped }
-            let operation = operations[Int(fate.token)]
-            guard operation.isUnderWay, operation.isNumbered,
-                UInt32(truncatingIfNeeded: operation.serial) == fate.serial,
+            guard resolution.token < operations.count else { return dropped }
+            let operation = operations[Int(resolution.token)]
+            guard operation.isInFlight, operation.isNumbered,
+                UInt32(truncatingIfNeeded: operation.serial) == resolution.serial,
                 // It was sent again since, and this is about the time before.
                 operation.group == group, operation.leaderTerm < term
             else { return dropped }
-            let hash = twinHash(fate.token)
+            let hash = orderKey(resolution.token)
             // Those in front of it would see the write now.
-            let reads = pass(through: fate.token, in: &twins[hash]!)
-            if fate.error == .unavailable {
-                sendAgain(fate.token, now: now)
+            let reads = pass(through: resolution.token, in: &sameKey[hash]!)
+            if resolution.error == .unavailable {
+                sendAgain(resolution.token, now: now)
                 return ResolvedReplies(write: .held)
             }
             // Only the former leader can confirm `ACKS ALL`. After a transfer, its response may still be in flight.
             let awaitsFormerLeader =
-                operation.flags.contains(.acksAll) && fate.error == nil && operation.state == .sent
-                && now - operation.submitted < tuning.formerLeaderPatience
-            guard fate.error.settlesWrite, !awaitsFormerLeader,
-                reads.isEmpty || fate.hasPrevious && !twins[hash]!.isBlocked
+                operation.flags.contains(.acksAll) && resolution.error == nil
+                && operation.state == .sent
+                && now - operation.submitted < tuning.formerLeaderTimeout
+            guard resolution.error.settlesWrite, !awaitsFormerLeader,
+                reads.isEmpty || resolution.hasPrevious && !sameKey[hash]!.isBlocked
             else {
                 if operation.state == .lost {
                     for read in reads { fail(read, Self.wasOvertaken, into: &effects) }
-                    twins[hash]!.reads = []
-                    failLost(fate.token, at: node, into: &effects)
+                    sameKey[hash]!.reads = []
+                    failLost(resolution.token, at: node, into: &effects)
                 }
-                twins[hash]!.isBlocked = !twins[hash]!.reads.isEmpty
+                sameKey[hash]!.isBlocked = !sameKey[hash]!.reads.isEmpty
                 return dropped
             }
-            if operation.flags.contains(.acksAll), fate.error == nil {
-                twins[hash]!.reads = []
+            if operation.flags.contains(.acksAll), resolution.error == nil {
+                sameKey[hash]!.reads = []
                 let answered = reads.map { end($0) }
-                failForAll(fate.token, isAnswered: false, into: &effects)
+                failForAll(resolution.token, isAnswered: false, into: &effects)
                 return ResolvedReplies(write: .dropped, reads: answered)
             }
-            twins[hash]!.reads = []
+            sameKey[hash]!.reads = []
             var verdict = ResolvedReplies(write: .dropped)
             verdict.reads = reads.map { end($0) }
-            failOvertaken(by: fate.token, into: &effects)
-            recordResponse(to: fate.token)
-            verdict.write = end(fate.token)
+            failOvertaken(by: resolution.token, into: &effects)
+            recordResponse(to: resolution.token)
+            verdict.write = end(resolution.token)
             return verdict
         }
         resendReads(now: now)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
         return verdicts
     }
 
     /// Advances through a key's operations to `write`, and returns the unanswered reads before it.
-    private func pass(through write: UInt32, in twins: inout SameKeyRequests) -> [UInt32] {
-        while twins.next < twins.operations.count {
-            let (index, serial) = twins.operations[twins.next]
-            twins.next += 1
+    private func pass(through write: UInt32, in sameKey: inout SameKeyRequests) -> [UInt32] {
+        while sameKey.next < sameKey.operations.count {
+            let (index, serial) = sameKey.operations[sameKey.next]
+            sameKey.next += 1
             if index == write { break }
             let operation = operations[Int(index)]
             // Its place may be another's by now.
-            guard operation.serial == serial, operation.isUnderWay || operation.state == .held
+            guard operation.serial == serial, operation.isInFlight || operation.state == .held
             else { continue }
             if !operation.isWrite {
-                twins.reads.append(index)
-            } else if operation.isUnderWay, !twins.reads.isEmpty {
-                twins.isBlocked = true
+                sameKey.reads.append(index)
+            } else if operation.isInFlight, !sameKey.reads.isEmpty {
+                sameKey.isBlocked = true
             }
         }
-        return twins.reads
+        return sameKey.reads
     }
 
     /// Ends an operation whose outcome the next leader has reported.
@@ -205,17 +206,17 @@ extension RequestRouter {
     }
 
     /// Groups the pending operations by `orderKey`.
-    private func unansweredTwins() -> [UInt64: SameKeyRequests] {
-        var twins: [UInt64: SameKeyRequests] = [:]
+    private func pendingByKey() -> [UInt64: SameKeyRequests] {
+        var sameKey: [UInt64: SameKeyRequests] = [:]
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
             if operation.code != .list, !operation.isStale {
-                twins[twinHash(index), default: SameKeyRequests()].add(index, operation)
+                sameKey[orderKey(index), default: SameKeyRequests()].add(index, operation)
             }
             index = operation.newer
         }
-        return twins
+        return sameKey
     }
 }
 

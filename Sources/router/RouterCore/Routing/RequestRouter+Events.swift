@@ -20,10 +20,10 @@ extension RequestRouter {
         stepTime = now
         guard token < operations.count, let link = linkIndex(of: node) else { return .dropped }
         let operation = operations[Int(token)]
-        guard operation.state == .sent || operation.isLeft, operation.link == link else {
+        guard operation.state == .sent || operation.isDetached, operation.link == link else {
             return .dropped
         }
-        if operation.isLeft {
+        if operation.isDetached {
             receiveLate(token, error, holders)
             return .dropped
         }
@@ -36,31 +36,31 @@ extension RequestRouter {
         let hasHeld = clients[Int(destination.client)].heldCount > 0
         if let error, let reason = retryReason(error, of: token) {
             refuse(token, reason, hint: hint, now: now, into: &effects)
-            wakeTwins(of: destination.client, now: now)
+            wakeSameKey(of: destination.client, now: now)
             return .held
         }
         if error == .isTable || (error == nil && operation.code == .look),
             let claimant = claimant(),
-            contest(claimant, token, now: now, into: &effects)
+            holdIfClaimed(claimant, token, now: now, into: &effects)
         {
-            wakeTwins(of: destination.client, now: now)
+            wakeSameKey(of: destination.client, now: now)
             return .held
         }
         if operation.flags.contains(.acksAll), error == nil, holders != .all {
             failForAll(token, isAnswered: true, into: &effects)
             if hasHeld {
-                retryClient(destination.client, now: now, isWorldChanged: false, into: &effects)
+                retryClient(destination.client, now: now, routesChanged: false, into: &effects)
             }
             return .dropped
         }
         if operation.isNumbered, error.settlesWrite, holders != .leader {
             recordResponse(to: token)
         }
-        if hasHeld, error.map(Self.tellOfRecords.contains) ?? true {
+        if hasHeld, error.map(Self.orderedErrors.contains) ?? true {
             if hasOvertaken(token) {
                 // A leader that hands over refuses writes and still serves reads.
                 hold(token, .behindHeld, retryAt: .origin, now: now)
-                wakeTwins(of: destination.client, now: now)
+                wakeSameKey(of: destination.client, now: now)
                 return .held
             }
             failOvertaken(by: token, into: &effects)
@@ -70,7 +70,7 @@ extension RequestRouter {
         if error == nil, holders == .leader { awaitConfirmation(token) } else { release(token) }
         if hasHeld {
             retryClient(
-                destination.client, now: now, isWorldChanged: false, into: &effects)
+                destination.client, now: now, routesChanged: false, into: &effects)
         }
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
@@ -83,7 +83,7 @@ extension RequestRouter {
     }
 
     /// The errors that may depend on a record or have changed it, and so must keep the per-key order as a success does.
-    private static let tellOfRecords: [ErrorCode] = [
+    private static let orderedErrors: [ErrorCode] = [
         .conditionFailed, .wrongKind, .invalidRequest, .tooLarge, .unknownOutcome,
     ]
 
@@ -124,9 +124,11 @@ extension RequestRouter {
 
     /// Releases a held operation that waited for one on the same key. It is retried in the next `advance`, since the
     /// rest of the frame is usually refused as well.
-    private mutating func wakeTwins(of client: UInt32, now: Instant) {
-        guard let index = firstHeld(of: client), operations[Int(index)].waitsForTwin else { return }
-        operations[Int(index)].waitsForTwin = false
+    private mutating func wakeSameKey(of client: UInt32, now: Instant) {
+        guard let index = firstHeld(of: client), operations[Int(index)].waitsForSameKey else {
+            return
+        }
+        operations[Int(index)].waitsForSameKey = false
         operations[Int(index)].retryAt = now
     }
 
@@ -196,7 +198,7 @@ extension RequestRouter {
         findNearNodes()
         findWritesInDoubt()
         resendReads(now: now)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
         return isTaken
     }
 
@@ -208,16 +210,16 @@ extension RequestRouter {
         for table in renamed {
             successors[table.id] = map.successor(of: table)?.table.id ?? TableID.none
         }
-        // Twin hashes depend on the table. The walk is in order of submission, so the last twin wins.
-        heldTwins = [:]
+        // Order keys depend on the table. The walk is in order of submission, so the last operation on a key wins.
+        lastHeldByKey = [:]
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
             if let table = successors[operation.table] { operations[Int(index)].table = table }
             if operation.state == .held {
-                let hash = twinHash(index)
-                operations[Int(index)].twinHash = hash
-                heldTwins[hash] = index
+                let hash = orderKey(index)
+                operations[Int(index)].orderKey = hash
+                lastHeldByKey[hash] = index
             }
             index = operation.newer
         }
@@ -232,7 +234,7 @@ extension RequestRouter {
         routeVersion += 1
         findWritesInDoubt()
         resendReads(now: now)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
     /// Resends reads that wait for a former leader, which may have stopped without closing its connection. A read stays
@@ -240,24 +242,24 @@ extension RequestRouter {
     /// order.
     mutating func resendReads(now: Instant) {
         var written: Set<UInt64> = []
-        forEachUnderWay { index, operation in
-            if operation.isWrite { written.insert(twinHash(index)) }
+        forEachInFlight { index, operation in
+            if operation.isWrite { written.insert(orderKey(index)) }
         }
         var moved: [UInt32] = []
-        forEachUnderWay { index, operation in
+        forEachInFlight { index, operation in
             guard !operation.isWrite, !operation.isStale else { return }
             let link = openLink(to: operation.group)
             guard link != PendingOperation.none, link != operation.link else { return }
-            if operation.code == .list || !written.contains(twinHash(index)) { moved.append(index) }
+            if operation.code == .list || !written.contains(orderKey(index)) { moved.append(index) }
         }
         for index in moved { sendAgain(index, now: now) }
     }
 
-    func forEachUnderWay(_ body: (_ index: UInt32, _ operation: PendingOperation) -> Void) {
+    func forEachInFlight(_ body: (_ index: UInt32, _ operation: PendingOperation) -> Void) {
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
-            if operation.isUnderWay { body(index, operation) }
+            if operation.isInFlight { body(index, operation) }
             index = operation.newer
         }
     }
@@ -274,13 +276,13 @@ extension RequestRouter {
         leave(index, reason, isSent: true)
         let copy = bytes(of: index)
         let old = operations[Int(index)]
-        let fresh = take(old)
+        let fresh = allocate(old)
         pendingBytes += Int(old.count)
         keep(ByteWriter(continuing: copy), for: fresh)
         replace(index, by: fresh)
         operations[Int(index)].state = .abandoned
         operations[Int(fresh)].state = .held
-        operations[Int(fresh)].twinHash = twinHash(fresh)
+        operations[Int(fresh)].orderKey = orderKey(fresh)
         operations[Int(fresh)].retryAt = now
         linkHeld(fresh)
     }
@@ -295,7 +297,7 @@ extension RequestRouter {
         addLink(node)
         links[Int(linkIndex(of: node)!)].isOpen = true
         links[Int(linkIndex(of: node)!)].isSilent = false
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
     /// The connection to a node ended. Reads, and writes that had not left, are tried elsewhere. The group's next
@@ -332,12 +334,12 @@ extension RequestRouter {
             index = next
         }
         for index in operations.indices
-        where operations[index].isLeft && operations[index].link == link {
+        where operations[index].isDetached && operations[index].link == link {
             if operations[index].state == .unconfirmed { counters.writesUnconfirmed += 1 }
             release(UInt32(index))
         }
         dropUnsent(of: link)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
     public func isOpen(_ node: NodeID) -> Bool {

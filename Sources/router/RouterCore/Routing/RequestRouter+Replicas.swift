@@ -63,11 +63,11 @@ extension RequestRouter {
         replicaReads.append(
             ReplicaRead(
                 index: index, serial: operation.serial, attempts: operation.attempts,
-                until: now + tuning.replicaPatience, extensions: operation.attempts < 3 ? 0 : 9))
+                until: now + tuning.replicaTimeout, extensions: operation.attempts < 3 ? 0 : 9))
     }
 
     /// Resends the stale reads that have timed out to other replicas.
-    mutating func askOthers(now: Instant) {
+    mutating func resendStaleReads(now: Instant) {
         let due = replicaReads.prefix { $0.until <= now }
         guard !due.isEmpty else { return }
         let overdue = Array(due)
@@ -79,7 +79,7 @@ extension RequestRouter {
             else { continue }
             guard read.extensions == 0 else {
                 read.extensions -= 1
-                read.until = now + tuning.replicaPatience
+                read.until = now + tuning.replicaTimeout
                 replicaReads.append(read)
                 continue
             }

@@ -12,8 +12,8 @@ extension RequestRouter {
             oldest == PendingOperation.none ? nil : operations[Int(oldest)].deadline
         if let read = replicaReads.first { wake = min(wake ?? read.until, read.until) }
         for client in heldClients {
-            // The answer that a twin waits for wakes it up, or that answer's own deadline.
-            guard let index = firstHeld(of: client), !operations[Int(index)].waitsForTwin
+            // An operation that waits for one on the same key is woken by that one's response or deadline.
+            guard let index = firstHeld(of: client), !operations[Int(index)].waitsForSameKey
             else { continue }
             let retryAt = operations[Int(index)].retryAt
             if wake.map({ retryAt < $0 }) ?? true { wake = retryAt }
@@ -27,8 +27,8 @@ extension RequestRouter {
         while oldest != PendingOperation.none, operations[Int(oldest)].deadline <= now {
             expire(oldest, into: &effects)
         }
-        askOthers(now: now)
-        retryHeld(now: now, isWorldChanged: false, into: &effects)
+        resendStaleReads(now: now)
+        retryHeld(now: now, routesChanged: false, into: &effects)
     }
 
     private mutating func expire(_ index: UInt32, into effects: inout RouterEffects) {
@@ -64,8 +64,8 @@ extension RequestRouter {
             keep(ByteWriter(continuing: copy), for: index)
         }
         operations[Int(index)].state = .held
-        operations[Int(index)].twinHash = twinHash(index)
-        operations[Int(index)].waitsForTwin = false
+        operations[Int(index)].orderKey = orderKey(index)
+        operations[Int(index)].waitsForSameKey = false
         operations[Int(index)].retryAt = retryAt ?? now + backoff(index)
         linkHeld(index)
     }
@@ -80,13 +80,13 @@ extension RequestRouter {
 
     /// Retries the held operations that are due, or all of them if routes have changed.
     mutating func retryHeld(
-        now: Instant, isWorldChanged: Bool, into effects: inout RouterEffects
+        now: Instant, routesChanged: Bool, into effects: inout RouterEffects
     ) {
         var kept = 0
         for position in heldClients.indices {
             let client = heldClients[position]
             if clients[Int(client)].heldCount > 0 {
-                retryClient(client, now: now, isWorldChanged: isWorldChanged, into: &effects)
+                retryClient(client, now: now, routesChanged: routesChanged, into: &effects)
             }
             if clients[Int(client)].heldCount > 0 {
                 heldClients[kept] = client
@@ -100,7 +100,7 @@ extension RequestRouter {
 
     /// Sends the held operations of one client in order, up to the first that must stay held.
     mutating func retryClient(
-        _ client: UInt32, now: Instant, isWorldChanged: Bool, into effects: inout RouterEffects
+        _ client: UInt32, now: Instant, routesChanged: Bool, into effects: inout RouterEffects
     ) {
         var index = clients[Int(client)].firstHeld
         /// The order keys of the operations that were in flight before this call, which may be with another leader.
@@ -108,8 +108,8 @@ extension RequestRouter {
         while index != PendingOperation.none {
             let next = operations[Int(index)].nextOfClient
             if operations[Int(index)].state == .held {
-                if !isWorldChanged, operations[Int(index)].retryAt > now { return }
-                if sent == nil { sent = sentTwins(of: client) }
+                if !routesChanged, operations[Int(index)].retryAt > now { return }
+                if sent == nil { sent = orderKeysInFlight(of: client) }
                 if operations[Int(index)].isForbidden {
                     fail(index, .permissionWithdrawn, into: &effects)
                 } else if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
@@ -118,16 +118,16 @@ extension RequestRouter {
                         DatabaseError(
                             .staleEpoch, "the table's shards changed during the request; try again"),
                         into: &effects)
-                } else if !operations[Int(index)].isApart,
-                    sent!.contains(operations[Int(index)].twinHash)
+                } else if !operations[Int(index)].isUnordered,
+                    sent!.contains(operations[Int(index)].orderKey)
                 {
-                    operations[Int(index)].waitsForTwin = true
+                    operations[Int(index)].waitsForSameKey = true
                     operations[Int(index)].retryAt = .origin
                     return
                 } else if !redirect(index, into: &effects),
                     operations[Int(index)].state == .held
                 {
-                    operations[Int(index)].waitsForTwin = false
+                    operations[Int(index)].waitsForSameKey = false
                     operations[Int(index)].retryAt = now + backoff(index)
                     return
                 }
@@ -143,16 +143,16 @@ extension RequestRouter {
             && operation.serial < clients[Int(operation.destination.client)].lastLookMany
     }
 
-    private func sentTwins(of client: UInt32) -> Set<UInt64> {
-        var twins: Set<UInt64> = []
+    private func orderKeysInFlight(of client: UInt32) -> Set<UInt64> {
+        var sameKey: Set<UInt64> = []
         var index = clients[Int(client)].first
         while index != PendingOperation.none {
-            if operations[Int(index)].isUnderWay, !operations[Int(index)].isApart {
-                twins.insert(twinHash(index))
+            if operations[Int(index)].isInFlight, !operations[Int(index)].isUnordered {
+                sameKey.insert(orderKey(index))
             }
             index = operations[Int(index)].nextOfClient
         }
-        return twins
+        return sameKey
     }
 
     /// Routes a held operation again and sends it. False when it stays held or has ended.
@@ -258,18 +258,18 @@ extension RequestRouter {
     /// Whether the client had an operation on the same key in flight when routes changed. This one must then be held,
     /// since the two could reach different leaders. If that operation has just ended, the next `advance` sends this
     /// one.
-    mutating func hasEarlierTwin(_ index: UInt32) -> Bool {
-        guard !operations[Int(index)].isApart else { return false }
-        if earlierTwinsVersion != routeVersion {
-            earlierTwinsVersion = routeVersion
-            earlierTwins = []
+    mutating func hasEarlierOnKey(_ index: UInt32) -> Bool {
+        guard !operations[Int(index)].isUnordered else { return false }
+        if earlierOrderKeysVersion != routeVersion {
+            earlierOrderKeysVersion = routeVersion
+            earlierOrderKeys = []
         }
         let client = operations[Int(index)].destination.client
-        if clients[Int(client)].earlierTwinsVersion != routeVersion {
-            clients[Int(client)].earlierTwinsVersion = routeVersion
-            earlierTwins.formUnion(sentTwins(of: client))
+        if clients[Int(client)].earlierOrderKeysVersion != routeVersion {
+            clients[Int(client)].earlierOrderKeysVersion = routeVersion
+            earlierOrderKeys.formUnion(orderKeysInFlight(of: client))
         }
-        return earlierTwins.contains(twinHash(index))
+        return earlierOrderKeys.contains(orderKey(index))
     }
 
     /// Whether `index` is a read that was answered before an earlier held operation on its key, and so is out of order.
@@ -277,22 +277,22 @@ extension RequestRouter {
         guard operations[Int(index)].code.isRead, !operations[Int(index)].isStale else {
             return false
         }
-        var other = heldTwin(before: index)
+        var other = lastHeldOnKey(before: index)
         while other != PendingOperation.none {
-            if operations[Int(other)].isWrite || !operations[Int(other)].isApart { return true }
-            other = operations[Int(other)].previousTwin
+            if operations[Int(other)].isWrite || !operations[Int(other)].isUnordered { return true }
+            other = operations[Int(other)].previousOfKey
         }
         return false
     }
 
     /// Whether an earlier write of the same client to the same key is in flight.
     func followsWrite(_ index: UInt32) -> Bool {
-        let hash = twinHash(index)
+        let hash = orderKey(index)
         var other = operations[Int(index)].previousOfClient
         while other != PendingOperation.none {
             let operation = operations[Int(other)]
-            if operation.isWrite, operation.isUnderWay, !operation.code.isPlanned,
-                twinHash(other) == hash
+            if operation.isWrite, operation.isInFlight, !operation.code.isPlanned,
+                orderKey(other) == hash
             {
                 return true
             }
@@ -310,38 +310,38 @@ extension RequestRouter {
     /// reorder them.
     mutating func failOvertaken(by index: UInt32, into effects: inout RouterEffects) {
         guard operations[Int(index)].isWrite else { return }
-        var other = heldTwin(before: index)
+        var other = lastHeldOnKey(before: index)
         while other != PendingOperation.none {
-            let previous = operations[Int(other)].previousTwin
-            if areTwins(index, other) { fail(other, Self.wasOvertaken, into: &effects) }
+            let previous = operations[Int(other)].previousOfKey
+            if haveSameKey(index, other) { fail(other, Self.wasOvertaken, into: &effects) }
             other = previous
         }
     }
 
     /// Returns the client's last held operation on the same key before `index`. Precondition: `index` itself is not held.
-    private func heldTwin(before index: UInt32) -> UInt32 {
-        var other = heldTwins[twinHash(index)] ?? PendingOperation.none
+    private func lastHeldOnKey(before index: UInt32) -> UInt32 {
+        var other = lastHeldByKey[orderKey(index)] ?? PendingOperation.none
         while other != PendingOperation.none,
             operations[Int(other)].serial > operations[Int(index)].serial
         {
-            other = operations[Int(other)].previousTwin
+            other = operations[Int(other)].previousOfKey
         }
         return other
     }
 
-    func twinHash(_ index: UInt32) -> UInt64 {
+    func orderKey(_ index: UInt32) -> UInt64 {
         let operation = operations[Int(index)]
         let owner = UInt64(operation.destination.client) << 32 | UInt64(operation.table.rawValue)
-        // Their key is empty, but they are no twins of operations on the empty key.
+        // Planned operations have an empty key, but need no order with operations on the empty key.
         if operation.code.isPlanned {
             return SeededRandom.mix(SeededRandom.mix(owner) ^ UInt64(operation.code.rawValue))
         }
         return SeededRandom.mix(owner ^ withKey(of: index) { stableHash($0) })
     }
 
-    private func areTwins(_ left: UInt32, _ right: UInt32) -> Bool {
+    private func haveSameKey(_ left: UInt32, _ right: UInt32) -> Bool {
         guard operations[Int(left)].table == operations[Int(right)].table,
-            !operations[Int(right)].isApart
+            !operations[Int(right)].isUnordered
         else { return false }
         return withKey(of: left) { a in withKey(of: right) { b in compareBytes(a, b) == 0 } }
     }

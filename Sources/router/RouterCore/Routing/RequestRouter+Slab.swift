@@ -6,7 +6,7 @@ import ShardCore
 extension RequestRouter {
     // MARK: Places
 
-    mutating func take(_ operation: PendingOperation) -> UInt32 {
+    mutating func allocate(_ operation: PendingOperation) -> UInt32 {
         pendingOperations += 1
         if firstFree != PendingOperation.none {
             let index = firstFree
@@ -20,9 +20,9 @@ extension RequestRouter {
 
     /// Ends an operation: frees its bytes, unlinks it, and makes its index reusable.
     mutating func release(_ index: UInt32) {
-        let isLeft = operations[Int(index)].isLeft
-        if isLeft || operations[Int(index)].state == .sent { leaveLink(index) }
-        if !isLeft { unlink(index) }
+        let isDetached = operations[Int(index)].isDetached
+        if isDetached || operations[Int(index)].state == .sent { leaveLink(index) }
+        if !isDetached { unlink(index) }
         dropBytes(index)
         operations[Int(index)].state = .free
         operations[Int(index)].newer = firstFree
@@ -125,33 +125,33 @@ extension RequestRouter {
             clients[client].isListedAsHeld = true
             heldClients.append(operation.destination.client)
         }
-        var previous = heldTwins[operation.twinHash] ?? PendingOperation.none
+        var previous = lastHeldByKey[operation.orderKey] ?? PendingOperation.none
         var next = PendingOperation.none
         while previous != PendingOperation.none,
             operations[Int(previous)].serial > operation.serial
         {
             next = previous
-            previous = operations[Int(previous)].previousTwin
+            previous = operations[Int(previous)].previousOfKey
         }
-        operations[Int(index)].previousTwin = previous
-        operations[Int(index)].nextTwin = next
-        if previous != PendingOperation.none { operations[Int(previous)].nextTwin = index }
+        operations[Int(index)].previousOfKey = previous
+        operations[Int(index)].nextOfKey = next
+        if previous != PendingOperation.none { operations[Int(previous)].nextOfKey = index }
         if next != PendingOperation.none {
-            operations[Int(next)].previousTwin = index
+            operations[Int(next)].previousOfKey = index
         } else {
-            heldTwins[operation.twinHash] = index
+            lastHeldByKey[operation.orderKey] = index
         }
     }
 
     /// Undoes `linkHeld`. The operation is still in the list of its client.
     mutating func unlinkHeld(_ index: UInt32) {
         let operation = operations[Int(index)]
-        let (previous, next) = (operation.previousTwin, operation.nextTwin)
-        if previous != PendingOperation.none { operations[Int(previous)].nextTwin = next }
+        let (previous, next) = (operation.previousOfKey, operation.nextOfKey)
+        if previous != PendingOperation.none { operations[Int(previous)].nextOfKey = next }
         if next != PendingOperation.none {
-            operations[Int(next)].previousTwin = previous
+            operations[Int(next)].previousOfKey = previous
         } else {
-            heldTwins[operation.twinHash] = previous == PendingOperation.none ? nil : previous
+            lastHeldByKey[operation.orderKey] = previous == PendingOperation.none ? nil : previous
         }
         let client = Int(operation.destination.client)
         clients[client].heldCount -= 1

@@ -65,10 +65,10 @@ public struct RequestRouter {
     /// Clients with held operations, in order of the first hold.
     var heldClients: [UInt32] = []
     /// The last held operation for each `orderKey`.
-    var heldTwins: [UInt64: UInt32] = [:]
+    var lastHeldByKey: [UInt64: UInt32] = [:]
     /// The order keys that were in flight under older routes, for the clients that have submitted at `earlierOrderKeysVersion`.
-    var earlierTwins: Set<UInt64> = []
-    var earlierTwinsVersion: UInt64 = 0
+    var earlierOrderKeys: Set<UInt64> = []
+    var earlierOrderKeysVersion: UInt64 = 0
     var links: [NodeLink] = []
     var zone = ""
     /// The stale reads in order of their timeouts, including those that have been answered.
@@ -201,7 +201,7 @@ public struct RequestRouter {
         operation.routeVersion = routeVersion
         operation.isNumbered = number != nil
         operation.flags = flags
-        let index = take(operation)
+        let index = allocate(operation)
         pendingBytes += byteCount
         append(index)
         if link != PendingOperation.none, isStale || clients[client].routeVersion == routeVersion {
@@ -221,7 +221,7 @@ public struct RequestRouter {
             group: route.location.group, shard: route.location.shard, epoch: route.location.epoch,
             code: code, flags: flags, number: number, expected: expected, key: key, value: value)
         keep(own, for: index)
-        if link != PendingOperation.none, !hasEarlierTwin(index) {
+        if link != PendingOperation.none, !hasEarlierOnKey(index) {
             // The map changed since the client's earlier operations left, but none is for this key.
             send(index, on: link, location: route.location)
             return nil

@@ -10,10 +10,10 @@ public struct RouterTuning: Hashable, Sendable {
     var backoffMin = Nanoseconds.milliseconds(5)
     var backoffMax = Nanoseconds.milliseconds(50)
     /// How long the router waits for a replica before it asks another one.
-    var replicaPatience = Nanoseconds.milliseconds(100)
+    var replicaTimeout = Nanoseconds.milliseconds(100)
     /// Until it is this old, an `ACKS ALL` write waits for its leader's response even if a successor reports the outcome.
     /// It exceeds the time that a leader transfer waits for such writes.
-    var formerLeaderPatience = Nanoseconds.milliseconds(500)
+    var formerLeaderTimeout = Nanoseconds.milliseconds(500)
     /// Bytes of operations that are sent to one node and not answered yet.
     var nodePendingBytesMax = 64 << 20
     /// Bytes of all operations that are sent or held.

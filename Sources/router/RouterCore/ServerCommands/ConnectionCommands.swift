@@ -177,7 +177,7 @@ struct ConnectionCommands {
     fileprivate func authenticate(_ command: ParsedCommand) {
         guard command.count <= 3 else { return pipeline.reply(.syntax) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }
-        if command.count == 2, case .welcome = router.access.claim(User.defaultName) {
+        if command.count == 2, case .accepted = router.access.claim(User.defaultName) {
             return pipeline.reply {
                 $0.error(
                     "ERR",

@@ -110,7 +110,7 @@ struct UserCommands {
                     && access.state.mode != .require, rules: $0.rules)
         }
         if access.state.user(named: User.defaultName) == nil {
-            let isOpen = access.stranger != nil
+            let isOpen = access.anonymousAccount != nil
             users.append(
                 ShownUser(
                     name: User.defaultName, isEnabled: isOpen || router.settings.password != nil,

@@ -267,10 +267,12 @@ public final class ClientSession {
         replay.releaseIfAnswered()
         if hasServed { connection.authentication.recordRequest() }
         // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
-        let isParting =
+        let closesAfterReply =
             (router.shutdown != .none || connection.authentication.hasExpired) && hasServed
             && reader.bufferedBytes == 0
-        if pipeline.hasInputEnded || isParting, pipeline.isAnswered { pipeline.closeAfterReplies() }
+        if pipeline.hasInputEnded || closesAfterReply, pipeline.isAnswered {
+            pipeline.closeAfterReplies()
+        }
         guard pipeline.flush() else { return }
         if isPartial { executors.scans.scheduleNextPart() }
         if pipeline.mayPause, pipeline.pauseForReader() { updateReading() }

@@ -15,9 +15,9 @@ public struct FlowControl {
     static let unreadBytesMax = 128 << 20
     static let totalUnreadBytesMax = 512 << 20
     /// A paused client that reads nothing for this long is taken to be blocked in sending.
-    static let readerPatience = Nanoseconds.milliseconds(100)
+    static let readerTimeout = Nanoseconds.milliseconds(100)
     /// At the higher limit a client may merely be on a slow network, so errors start only after this long.
-    private static let refusalPatience = Nanoseconds.seconds(5)
+    private static let refusalDelay = Nanoseconds.seconds(5)
     /// Commands in flight, and the estimated bytes of their requests and replies. Reading resumes at half of each.
     private static let slotsMax = 1_024
     private static let weightMax = 4 << 20
@@ -99,7 +99,7 @@ public struct FlowControl {
         }
     }
 
-    /// Returns true if the caller must call `endWatch` after `readerPatience`.
+    /// Returns true if the caller must call `endWatch` after `readerTimeout`.
     mutating func beginWatch(writtenBytes: Int, now: Instant) -> Bool {
         guard !isWatchingReader else { return false }
         isWatchingReader = true
@@ -113,7 +113,7 @@ public struct FlowControl {
         guard isPaused, writtenBytes == progress.bytes else { return }
         if reader == .prompt {
             reader = .late
-        } else if now - progress.at >= Self.refusalPatience {
+        } else if now - progress.at >= Self.refusalDelay {
             reader = .stuck
         }
     }

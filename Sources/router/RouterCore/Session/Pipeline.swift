@@ -466,7 +466,7 @@ final class Pipeline {
         else {
             return
         }
-        router.host.schedule(after: FlowControl.readerPatience) { [weak self] in
+        router.host.schedule(after: FlowControl.readerTimeout) { [weak self] in
             guard let self, !isClosed else { return }
             flow.endWatch(
                 isPaused: mode == .congested && hasTooManyUnread,
@@ -518,7 +518,7 @@ final class Pipeline {
 
     /// Closes the connection if it has been idle for `Router.idleCloseDelay`. Call only while no input is buffered.
     func closeIfIdle() {
-        if lifecycle.idleTime(now: router.now) >= Router.partingTime { closeIfAnswered() }
+        if lifecycle.idleTime(now: router.now) >= Router.idleCloseDelay { closeIfAnswered() }
     }
 
     var isAnswered: Bool { mode == .open && replies.ring.isEmpty && deferred.isEmpty }

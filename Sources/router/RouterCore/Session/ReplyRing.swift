@@ -13,7 +13,7 @@ struct ReplyRing: Sendable {
         /// The raw value of its `CommandID`.
         var kind: UInt16
         /// `CommandReplay` retains the command, to run it again if its key has become a table.
-        var isKept = false
+        var isRetained = false
         /// The number of the command's operations that have no response yet.
         var remaining: UInt32
         /// A count over the responses so far, or a `RecordDetail`, depending on the command.
@@ -92,7 +92,7 @@ struct ReplyRing: Sendable {
         let index = index(serial)
         slots[index].remaining = UInt32(remaining)
         slots[index].tally = 0
-        slots[index].isKept = false
+        slots[index].isRetained = false
     }
 
     /// Whether the slot is the oldest, so that its reply can go straight out.

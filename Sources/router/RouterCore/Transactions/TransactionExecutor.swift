@@ -153,7 +153,7 @@ final class TransactionExecutor {
             }
         }
         guard router.hasPlainKeys || transaction.count == 0 else {
-            tableWaiter.refuseLevel(command)
+            tableWaiter.refuseAtVersion1(command)
             if pipeline.mode != .waitingForTable { transaction.reset() }
             return
         }

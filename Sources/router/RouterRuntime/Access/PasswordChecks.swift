@@ -10,11 +10,11 @@ import Threads
 /// Does the hashing and waiting that `LoginGate` decides on. Used on the loop's thread.
 final class PasswordChecks {
     typealias Secret = PasswordCheck.Secret
-    typealias Asker = PasswordCheck.Asker
+    typealias Waiter = PasswordCheck.Waiter
     typealias Verdict = PasswordCheck.Verdict
     typealias Source = LoginGate.Source
 
-    private struct Question {
+    private struct Verification {
         var attempt: LoginGate.Attempt
         var password: Bytes
         var secret: Secret
@@ -23,7 +23,7 @@ final class PasswordChecks {
     }
 
     private struct Result: Sendable {
-        var question: Question
+        var verification: Verification
         var match: Bytes?
         var took: Nanoseconds
         var thread: WorkerThread
@@ -36,55 +36,56 @@ final class PasswordChecks {
     private let key = SecureRandom.bytes(32)
     private var gate = LoginGate()
     /// The checks that wait for a thread, in order of arrival.
-    private var questions: [Question] = []
+    private var verifications: [Verification] = []
     /// The sources with a running check. Each has at most one, so that a guesser cannot occupy all threads.
     private var busy: Set<Source> = []
     private var threads: [WorkerThread] = []
     private var idle: [WorkerThread] = []
     private var results: Mailbox<Result>!
     /// The duration of the latest verification. Refusing an unknown user takes as long, so that timing does not reveal users.
-    private var lookDuration = Nanoseconds.milliseconds(50)
+    private var verifyDuration = Nanoseconds.milliseconds(50)
 
     init(loop: EventLoop) {
         self.loop = loop
         results = loop.makeMailbox(capacity: Self.threadsMax) { [unowned self] results in
-            for result in results { didLook(result) }
+            for result in results { didVerify(result) }
         }
     }
 
     /// Ends the threads. Running checks finish, and their results are dropped.
     func close() {
         for thread in threads { thread.close() }
-        (threads, idle, questions) = ([], [], [])
+        (threads, idle, verifications) = ([], [], [])
     }
 
     // MARK: Asking
 
     /// Starts to check a password. The waiter's `completion` is never called before this returns.
-    func check(_ password: Bytes, _ secret: Secret, from source: Source, _ asker: Asker) -> Verdict
+    func check(_ password: Bytes, _ secret: Secret, from source: Source, _ waiter: Waiter)
+        -> Verdict
     {
         let attempt = LoginGate.Attempt(
             code: code(of: password, secret, source.user), source: source)
         let texts: [Bytes]? = if case .texts(let texts) = secret { texts } else { nil }
-        switch gate.admit(attempt, isPlainText: texts != nil, asker: asker, now: loop.now) {
+        switch gate.admit(attempt, isPlainText: texts != nil, waiter: waiter, now: loop.now) {
         case .accept(let match): return .accepted(match: match)
         case .overloaded: return .overloaded
         case .joined: break
-        case .refuse(let delay): refuse(asker, after: delay)
+        case .refuse(let delay): refuse(waiter, after: delay)
         case .compareNow:
             let match = Self.match(password, in: texts ?? [])
             gate.record(attempt, match: match, now: loop.now)
             if let match { return .accepted(match: match) }
-            refuse(asker, after: lookDuration)
+            refuse(waiter, after: verifyDuration)
         case .verify(let delay):
-            let question = Question(attempt: attempt, password: password, secret: secret)
-            loop.schedule(after: delay) { [weak self] in self?.look(question) }
+            let verification = Verification(attempt: attempt, password: password, secret: secret)
+            loop.schedule(after: delay) { [weak self] in self?.verify(verification) }
         }
         return .pending
     }
 
-    private func refuse(_ asker: Asker, after delay: Nanoseconds) {
-        loop.schedule(after: delay) { if asker.isWaiting() { asker.response(nil) } }
+    private func refuse(_ waiter: Waiter, after delay: Nanoseconds) {
+        loop.schedule(after: delay) { if waiter.isWaiting() { waiter.completion(nil) } }
     }
 
     private func code(of password: Bytes, _ secret: Secret, _ user: String) -> Bytes {
@@ -97,16 +98,16 @@ final class PasswordChecks {
 
     // MARK: Looking
 
-    private func look(_ question: Question) {
-        switch question.secret {
+    private func verify(_ verification: Verification) {
+        switch verification.secret {
         case .verifiers:
-            questions.append(question)
-            if !busy.contains(question.source) { startNext() }
+            verifications.append(verification)
+            if !busy.contains(verification.source) { startNext() }
         case .texts(let texts):
-            finish(question, match: Self.match(question.password, in: texts))
+            finish(verification, match: Self.match(verification.password, in: texts))
         case .none:
-            loop.schedule(after: lookDuration) { [weak self] in
-                self?.finish(question, match: nil)
+            loop.schedule(after: verifyDuration) { [weak self] in
+                self?.finish(verification, match: nil)
             }
         }
     }
@@ -117,31 +118,31 @@ final class PasswordChecks {
     }
 
     private func startNext() {
-        while let position = questions.firstIndex(where: { !busy.contains($0.source) }) {
-            let question = questions[position]
-            guard case .verifiers(let verifiers) = question.secret,
-                gate.isAwaited(question.attempt)
+        while let position = verifications.firstIndex(where: { !busy.contains($0.source) }) {
+            let verification = verifications[position]
+            guard case .verifiers(let verifiers) = verification.secret,
+                gate.isAwaited(verification.attempt)
             else {
-                _ = gate.removeAskers(of: question.attempt)
-                questions.remove(at: position)
+                _ = gate.removeWaiters(of: verification.attempt)
+                verifications.remove(at: position)
                 continue
             }
-            let known = gate.knownMatch(of: question.attempt)
-            if known != nil || gate.isKnownWrong(question.attempt) {
-                questions.remove(at: position)
-                finish(question, match: known)
+            let known = gate.knownMatch(of: verification.attempt)
+            if known != nil || gate.isKnownWrong(verification.attempt) {
+                verifications.remove(at: position)
+                finish(verification, match: known)
                 continue
             }
             guard let thread = acquireThread() else { return }
-            questions.remove(at: position)
-            busy.insert(question.source)
+            verifications.remove(at: position)
+            busy.insert(verification.source)
             let results = results!
             thread.submit {
                 let start = EventLoop.monotonicNow()
-                let match = verifiers.first { Password.matches(question.password, $0) }
+                let match = verifiers.first { Password.matches(verification.password, $0) }
                 let took = EventLoop.monotonicNow() - start
                 _ = results.post(
-                    Result(question: question, match: match, took: took, thread: thread))
+                    Result(verification: verification, match: match, took: took, thread: thread))
             }
         }
     }
@@ -160,18 +161,18 @@ final class PasswordChecks {
         return thread
     }
 
-    private func didLook(_ result: Result) {
+    private func didVerify(_ result: Result) {
         idle.append(result.thread)
-        busy.remove(result.question.source)
-        lookDuration = result.took
-        finish(result.question, match: result.match)
+        busy.remove(result.verification.source)
+        verifyDuration = result.took
+        finish(result.verification, match: result.match)
         startNext()
     }
 
-    private func finish(_ question: Question, match: Bytes?) {
-        gate.record(question.attempt, match: match, now: loop.now)
-        for asker in gate.removeAskers(of: question.attempt) where asker.isWaiting() {
-            asker.response(match)
+    private func finish(_ verification: Verification, match: Bytes?) {
+        gate.record(verification.attempt, match: match, now: loop.now)
+        for waiter in gate.removeWaiters(of: verification.attempt) where waiter.isWaiting() {
+            waiter.completion(match)
         }
     }
 }

@@ -38,7 +38,7 @@ extension RouterLoop {
         }
         return RouterReadiness(
             map: router.core.map, links: links,
-            reachesActiveController: controllers.hearsActiveController)
+            reachesActiveController: controllers.hasActiveController)
     }
 
     func publishStatus() {
@@ -66,7 +66,7 @@ extension RouterLoop {
                 pendingBytes: router.core.pendingBytes + router.quorum.pendingBytes,
                 groupsUnroutable: unroutable.count,
                 links: nodes.sorted { $0.key < $1.key }.map { id, client in
-                    RouterSnapshot.NodePicture(
+                    RouterSnapshot.NodeConnection(
                         node: id, name: router.core.map.nodes[id]?.name ?? "\(id)",
                         isOpen: client.isOpen, unsentBytes: client.unsentBytes)
                 }, slow: router.slowLog.entries))

@@ -23,11 +23,11 @@ struct RouterSnapshot: Sendable {
     /// Groups without a known leader, or without a connection to it.
     var groupsUnroutable = 0
     /// The connections to nodes, in order of node ID.
-    var links: [NodePicture] = []
+    var links: [NodeConnection] = []
     /// The last slow commands.
     var slow: [SlowLog.Entry] = []
 
-    struct NodePicture: Sendable {
+    struct NodeConnection: Sendable {
         var node: NodeID
         var name: String
         var isOpen: Bool

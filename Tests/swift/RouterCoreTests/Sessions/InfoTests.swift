@@ -59,7 +59,7 @@ import Testing
         _ = host.exchange(client, "INFO", "SET d 4")
         host.isHolding = true
         #expect(host.exchange(client, "INFO", "PING").isEmpty)
-        host.wait(KeyCounter.patience)
+        host.wait(KeyCounter.waitMax)
         let replies = client.takeReplies()
         #expect(keys(in: replies.first) == 3 && replies.last == "PONG")
         for _ in 0..<8 {
@@ -97,7 +97,7 @@ import Testing
         #expect(keys(in: host.exchange(client, "INFO").last) == 3)
         host.nodeErrors = [.storageFailed]
         client.send(["INFO"])
-        host.wait(KeyCounter.patience)
+        host.wait(KeyCounter.waitMax)
         #expect(keys(in: client.takeReplies().last) == 3)
     }
 

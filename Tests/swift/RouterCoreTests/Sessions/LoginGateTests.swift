@@ -14,7 +14,7 @@ import Testing
         -> LoginGate.Decision
     {
         gate.admit(
-            attempt, isPlainText: isPlainText, asker: .init(isWaiting: { true }) { _ in },
+            attempt, isPlainText: isPlainText, waiter: .init(isWaiting: { true }) { _ in },
             now: .origin)
     }
 
@@ -22,7 +22,7 @@ import Testing
         #expect(admit(attempt("right")) == .verify(after: .zero))
         #expect(admit(attempt("right")) == .joined)
         gate.record(attempt("right"), match: [1], now: .origin)
-        #expect(gate.removeAskers(of: attempt("right")).count == 2)
+        #expect(gate.removeWaiters(of: attempt("right")).count == 2)
         #expect(admit(attempt("right", host: "10.0.0.8")) == .accept(match: [1]))
     }
 
@@ -39,7 +39,7 @@ import Testing
         gate.record(attempt("wrong"), match: nil, now: .origin)
         for number in 0..<LoginGate.waitingPerAddressMax { _ = admit(attempt("\(number)")) }
         #expect(admit(attempt("right")) == .overloaded)
-        _ = gate.removeAskers(of: attempt("0"))
+        _ = gate.removeWaiters(of: attempt("0"))
         #expect(admit(attempt("right")) == .verify(after: .seconds(10)))
     }
 }

@@ -129,9 +129,9 @@ import Testing
     @Test func shutdownClosesBusyClientsWithADataReply() {
         let (idle, busy, slow) = (host.connect(), host.connect(), host.connect())
         slow.send(raw: "GET")
-        host.wait(Router.partingTime)
+        host.wait(Router.idleCloseDelay)
         #expect(host.exchange(busy, "PING") == ["PONG"])
-        host.router.shutdown = .parting
+        host.router.shutdown = .closingIdle
         #expect(host.exchange(busy, "PING") == ["PONG"])
         #expect(idle.isClosed && !busy.isClosed)
         #expect(host.exchange(busy, "INCR a") == ["1"])

@@ -73,7 +73,8 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
         parse("GET k") { command, id in
             #expect(parts.connection.denial(of: command, id) != nil)
             parts.connection.authentication.identify(isBarred: false)
-            parts.connection.authentication.setAccount(parts.host.router.access.stranger, .none)
+            parts.connection.authentication.setAccount(
+                parts.host.router.access.anonymousAccount, .none)
             #expect(parts.connection.denial(of: command, id) == nil)
         }
     }

@@ -275,10 +275,10 @@ final class TestHost: RouterHost {
     /// A verifier is the password itself.
     func checkPassword(
         _ password: Bytes, _ secret: PasswordCheck.Secret, user: String, host: String,
-        _ asker: PasswordCheck.Asker
+        _ waiter: PasswordCheck.Waiter
     ) -> PasswordCheck.Verdict {
         let isRight = secret == .texts([password]) || secret == .verifiers([password])
-        completions.append { if asker.isWaiting() { asker.response(isRight ? password : nil) } }
+        completions.append { if waiter.isWaiting() { waiter.completion(isRight ? password : nil) } }
         return .pending
     }
 
