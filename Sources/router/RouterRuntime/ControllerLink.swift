@@ -60,6 +60,7 @@ final class ControllerLink {
     var hasActiveController: Bool { active != nil }
 
     private var active: Int? { choice.active }
+    private var activeConnection: RPCConnection? { active.flatMap { ends[$0].connection } }
 
     /// The reason for which a controller refused to authenticate this router at the last attempt.
     var refusal: String? {
@@ -92,16 +93,14 @@ final class ControllerLink {
 
     /// Sends quota usage. Quotas exist only from format version 6, so the controller knows the frame.
     func report(_ usage: [QuotaUsage]) {
-        guard let active else { return }
-        ends[active].connection?.send(.quotaUsage) { writer in
+        activeConnection?.send(.quotaUsage) { writer in
             for quota in usage { quota.encode(into: &writer) }
         }
     }
 
     /// A report that reaches no active controller is dropped, since the next transaction repeats it.
     func report(_ report: LinkReport) {
-        guard let active else { return }
-        ends[active].connection?.send(.transactionLinks) { report.encode(into: &$0) }
+        activeConnection?.send(.transactionLinks) { report.encode(into: &$0) }
     }
 
     /// Sends telemetry to all controllers, including standbys, so that the history survives a failover.
@@ -109,8 +108,7 @@ final class ControllerLink {
 
     /// Compares clocks with the active controller.
     func ping() {
-        guard let active else { return }
-        ends[active].connection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
+        activeConnection?.ping(clockOffset: host.status.clockOffset.value(at: router.now))
     }
 
     fileprivate func didMeasure(_ trip: RoundTrip, from index: Int, _ name: String) {

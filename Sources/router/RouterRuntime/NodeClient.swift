@@ -99,7 +99,7 @@ final class NodeClient: RPCConnectionDelegate {
         case .leaderNotice:
             var reader = ByteReader(body)
             router.observe(try GroupLeader(from: &reader))
-        case .finished: router.nodeDidFinish(node)
+        case .finished: router.nodeDidClose(node, wasRefused: false, hasFinished: true)
         default:
             throw DatabaseError(
                 .malformed,

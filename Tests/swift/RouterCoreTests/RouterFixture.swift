@@ -101,9 +101,8 @@ struct RouterFixture {
     /// Ends the turn: all operations that leave, in order.
     mutating func flush() -> [SeenOperation] {
         var seen: [SeenOperation] = []
-        router.flush { node, body, count in
+        router.flush { node, body in
             var reader = ByteReader(body)
-            let before = seen.count
             while !reader.isAtEnd {
                 guard let token = try? reader.readUInt32(),
                     let operation = try? ClientOperation(from: &reader)
@@ -119,7 +118,6 @@ struct RouterFixture {
                         value: String(decoding: operation.value, as: UTF8.self),
                         bytes: Bytes(operation.value)))
             }
-            #expect(seen.count - before == count)
         }
         return seen
     }

@@ -193,22 +193,14 @@ public final class Router {
         updateStatus()
     }
 
-    public func nodeDidClose(_ node: NodeID, wasRefused: Bool) {
+    /// `hasFinished` means that the node has announced that it will execute none of the outstanding requests.
+    public func nodeDidClose(_ node: NodeID, wasRefused: Bool, hasFinished: Bool = false) {
         tick()
         let wasOpen = core.isOpen(node)
-        core.nodeDidClose(node, now: now, into: &effects)
+        core.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
-        hub.nodeDidClose(node)
+        hub.nodeDidClose(node, hasFinished: hasFinished)
         if wasRefused, !wasOpen { host.reportUnreachable(node) }
-        updateStatus()
-    }
-
-    /// The node closes this connection, and will execute none of its outstanding requests.
-    public func nodeDidFinish(_ node: NodeID) {
-        tick()
-        core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
-        quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
-        hub.nodeDidClose(node, hasFinished: true)
         updateStatus()
     }
 
@@ -413,7 +405,7 @@ public final class Router {
         } while !effects.isEmpty || !quorumEffects.isSettled || clients.hasResumable
             || hub.hasRejected
         if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
-        core.flush { node, body, _ in host.send(body, to: node) }
+        core.flush { node, body in host.send(body, to: node) }
         flushQuorum()
         hub.flush()
         if let report = links.takeReport(now: now) { host.report(report) }

@@ -117,8 +117,6 @@ struct NodeLink {
     var isOpen = false
     /// The batch that this turn fills, if any.
     var current = PendingOperation.none
-    /// Operations in `current`.
-    var currentCount: UInt32 = 0
     var pendingBytes = 0
     /// The node is in the router's zone.
     var isNear = false

@@ -351,7 +351,6 @@ extension RequestRouter {
         if links[Int(link)].current != PendingOperation.none {
             dropped.append(links[Int(link)].current)
             links[Int(link)].current = PendingOperation.none
-            links[Int(link)].currentCount = 0
         }
         readyBatches.removeAll { ready in
             guard ready.link == link else { return false }

@@ -188,7 +188,6 @@ extension RequestRouter {
             operations[Int(index)].after = lastAnswered(of: group)
         }
         batches[Int(batch)].users += 1
-        links[Int(link)].currentCount += 1
         links[Int(link)].pendingBytes += Int(operations[Int(index)].count)
         counters.sent += 1
     }
@@ -196,9 +195,8 @@ extension RequestRouter {
     mutating func sealIfFull(_ link: UInt32) {
         let batch = links[Int(link)].current
         guard batches[Int(batch)].writer.count >= tuning.frameBytesTarget else { return }
-        readyBatches.append((link, batch, links[Int(link)].currentCount))
+        readyBatches.append((link, batch))
         links[Int(link)].current = PendingOperation.none
-        links[Int(link)].currentCount = 0
     }
 
     /// Gives a held operation a batch of its own.

@@ -78,7 +78,7 @@ public struct RequestRouter {
     var batches: [RequestBatch] = []
     var freeBatches: [UInt32] = []
     /// Batches to hand out at the next flush, in order of filling.
-    var readyBatches: [(link: UInt32, batch: UInt32, count: UInt32)] = []
+    var readyBatches: [(link: UInt32, batch: UInt32)] = []
     /// Identifies this router in the numbers of writes; nil until the format version supports those.
     var name: UInt64?
     /// The serial of the last write that each group has settled, indexed by group ID.
@@ -248,35 +248,23 @@ public struct RequestRouter {
         !readyBatches.isEmpty || links.contains { $0.current != PendingOperation.none }
     }
 
-    /// Passes each request frame of this turn to `send`, with its node and its number of operations.
-    mutating func flush(
-        _ send: (_ node: NodeID, _ body: UnsafeRawBufferPointer, _ operations: Int) -> Void
-    ) {
-        for ready in readyBatches { handOut(ready, send) }
+    /// Passes the body of each request frame of this turn to `send`.
+    mutating func flush(_ send: (NodeID, _ body: UnsafeRawBufferPointer) -> Void) {
+        for (link, batch) in readyBatches { flush(batch, to: links[Int(link)].node, send) }
         readyBatches.removeAll(keepingCapacity: true)
         for link in links.indices where links[link].current != PendingOperation.none {
-            let ready = (
-                link: UInt32(link), batch: links[link].current, count: links[link].currentCount
-            )
-            links[link].current = PendingOperation.none
-            links[link].currentCount = 0
-            handOut(ready, send)
+            let batch = exchange(&links[link].current, with: PendingOperation.none)
+            flush(batch, to: links[link].node, send)
         }
     }
 
-    private mutating func handOut(
-        _ ready: (link: UInt32, batch: UInt32, count: UInt32),
-        _ send: (NodeID, UnsafeRawBufferPointer, Int) -> Void
+    private mutating func flush(
+        _ batch: UInt32, to node: NodeID, _ send: (NodeID, UnsafeRawBufferPointer) -> Void
     ) {
-        let batch = Int(ready.batch)
-        batches[batch].isOpen = false
+        batches[Int(batch)].isOpen = false
         // Every operation may have been dropped in the meantime; then there is nothing to ask.
-        guard batches[batch].users > 0 else {
-            recycle(ready.batch)
-            return
-        }
+        guard batches[Int(batch)].users > 0 else { return recycle(batch) }
         counters.frames += 1
-        let node = links[Int(ready.link)].node
-        batches[batch].writer.bytes.withUnsafeBytes { send(node, $0, Int(ready.count)) }
+        batches[Int(batch)].writer.bytes.withUnsafeBytes { send(node, $0) }
     }
 }

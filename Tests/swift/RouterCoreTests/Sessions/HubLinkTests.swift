@@ -81,7 +81,7 @@ import Testing
         let publisher = host.connect()
         (host.isHolding, host.hubs.leader) = (true, nil)
         _ = host.exchange(publisher, "PUBLISH a 1")
-        host.router.nodeDidFinish(NodeID(1))
+        host.router.nodeDidClose(NodeID(1), wasRefused: false, hasFinished: true)
         host.hubs.disconnect(host.router, from: NodeID(1))
         host.isHolding = false
         elect(2)
