@@ -19,7 +19,7 @@ public struct CollectionCheck: Sendable {
     public private(set) var verdict: Verdict?
     private var traversal: Traversal?
 
-    /// `value`: that of `key`. Precondition: `value.kind.isCollection`.
+    /// `value` is the value of `key`. Precondition: `value.kind.isCollection`.
     public init(_ value: NewValue, key: Bytes) {
         self.key = key
         traversal = try? Traversal(CollectionHeader(value))
@@ -96,7 +96,7 @@ private struct Traversal: Sendable {
         }
     }
 
-    /// False once everything is checked.
+    /// Checks the page that `nextPage` named. Returns false once everything is checked.
     mutating func advance(with content: Bytes?, key: Bytes) throws(CollectionDamage) -> Bool {
         switch pending.popLast() {
         case .keyPage:
@@ -205,7 +205,7 @@ private struct ElementCheck: Sendable {
         }
     }
 
-    /// False if the entry is invalid.
+    /// Checks an entry of the first tree. Returns false if it is invalid.
     mutating func addPrimary(_ entry: CountedTree.Entry) -> Bool {
         switch CollectionElement(entry, of: header.kind) {
         case nil: return false
@@ -224,7 +224,7 @@ private struct ElementCheck: Sendable {
         return true
     }
 
-    /// False if the entry is invalid.
+    /// Checks an entry of the second tree. Returns false if it is invalid.
     mutating func addSecondary(_ entry: CountedTree.Entry) -> Bool {
         secondKeys.add(entry.key)
         return entry.value.isEmpty

@@ -6,14 +6,14 @@ import ValueCore
 /// Iterates over a collection. It holds one leaf at a time, and the branches above those read.
 public enum CollectionContents {
     case list(Elements<ByteSlice>)
-    /// In the order of the members' hashes.
+    /// The members, in the order of their hashes.
     case set(Elements<ByteSlice>)
     case sortedSet(Elements<ScoredMember>)
-    /// Without expired fields, in the order of the names' hashes.
+    /// The fields that have not expired, in the order of their names' hashes.
     case hash(Elements<HashField>)
     case stream(Elements<StreamEntry>, StoredStream.History)
 
-    /// `value`: that of `key`; only its pages are read from the store. Nil unless `value.kind.isCollection`.
+    /// `value` is the value of `key`, so only pages are read from the store. Fails unless `value.kind.isCollection`.
     public init?(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         func record() throws(DatabaseError) -> CollectionRecord {
             try CollectionRecord(value, key: key, in: store)

@@ -9,11 +9,11 @@ public enum CollectionLimits {
     public static let elementBytesMax = 1_000_000
     /// The size limit of a field with its value. Before format version 7 it is `elementBytesMax`.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
-    /// Branches count elements in 4 bytes.
+    /// The most elements in a collection, since a branch counts them in 4 bytes.
     public static let elementsMax = Int(UInt32.max)
     /// A larger hash becomes a `PagedHash`.
     public static let inlineHashBytesMax = 4 << 10
-    /// Each field of an ordered scan costs a lookup, so a longer page would hold the leader's event loop.
+    /// The most fields that one page of an ordered scan visits. Each costs a lookup on the leader's event loop.
     public static let orderedPageFieldsMax = 1_000
     /// A scan returns a collection of at most this many elements in one call.
     public static let wholeScanElementsMax = 128
@@ -29,7 +29,7 @@ public enum CollectionLimits {
         try check(element: count, limit: elementBytesMax)
     }
 
-    /// `allowsLarge`: the cluster has format version 7.
+    /// Throws if a field or its value is too large. `allowsLarge` means that the cluster has format version 7.
     public static func check(field: Int, value: Int, allowsLarge: Bool) throws(DatabaseError) {
         try check(member: field)
         try check(element: field + value, limit: allowsLarge ? fieldBytesMax : elementBytesMax)

@@ -63,7 +63,7 @@ final class CollectionRecord {
     /// Metadata whose meaning depends on the collection's type.
     var attributes: ByteSlice = [] { didSet { hasNewAttributes = true } }
     var deadline = Timestamp.never
-    /// Used only by hashes; see `PagedHashExpiry`.
+    /// When the last field expires. Only hashes use it; see `PagedHashExpiry`.
     var lastFieldDeadline = Timestamp.never
     /// The key has a value, which `save` replaces.
     private(set) var exists: Bool
@@ -119,7 +119,7 @@ final class CollectionRecord {
 
     var store: any RecordStore { pages.store }
 
-    /// Another order of some or all elements.
+    /// The second tree, which has some or all elements in another order.
     var secondary: CountedTree {
         if let secondTree { return secondTree }
         let tree = CountedTree(pages)
@@ -137,7 +137,7 @@ final class CollectionRecord {
 
     func discard() { isDiscarded = true }
 
-    /// Writes nothing if nothing changed. No call may follow.
+    /// Writes the changes to the store, if there are any. The collection must not be used afterwards.
     func save() throws(DatabaseError) {
         guard isChanged else { return }
         if !isDiscarded { try pages.flush() }

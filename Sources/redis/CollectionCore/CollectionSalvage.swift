@@ -12,7 +12,7 @@ import ValueCore
 public struct CollectionSalvage {
     public struct Finding: Hashable, Sendable {
         public var element: CollectionElement
-        /// A lookup would not find it here. Any other finding of the same member or ID takes precedence.
+        /// The element is where a lookup would not find it, so any other copy of the same member or ID takes precedence.
         public var isFallback: Bool
     }
 

@@ -132,7 +132,7 @@ final class CountedTree {
         return (page, start)
     }
 
-    /// A root that may not split is read once, but searched for each element of a command.
+    /// Charges the store for a descent. A root that may not split is read once, but searched for each element of a command.
     private func chargeForDescent() throws(DatabaseError) {
         let search = root.size > 4 * Page.bytesMax ? root.size / 64 : 0
         try pages.store.charge(WorkCost.descent(levels: Int(root.level) + 1) + search)
@@ -182,7 +182,7 @@ final class CountedTree {
 
     func remove(at position: Int) throws(DatabaseError) { try remove(position..<position + 1) }
 
-    /// For a key that the collection's other tree refers to.
+    /// Removes a key that must exist, because the collection's other tree refers to it.
     func remove(existing key: ByteSlice) throws(DatabaseError) {
         try remove(at: position(ofExisting: key))
     }

@@ -7,12 +7,12 @@ import KVBase
 /// What one call of SSCAN, HSCAN or ZSCAN found.
 public struct ScanPage<Element> {
     public var elements: [Element] = []
-    /// 0 at the end.
+    /// The cursor of the next page; 0 at the end.
     public var cursor: UInt64 = 0
 }
 
 struct MemberTree<Element> {
-    /// Nil hides the element.
+    /// Decodes an entry. Returning nil hides the element.
     typealias Decoder = (_ member: ByteSlice, _ value: ByteSlice) throws(DatabaseError) -> Element?
 
     private let record: CollectionRecord

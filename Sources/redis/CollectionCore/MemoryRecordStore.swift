@@ -15,10 +15,10 @@ public final class MemoryRecordStore: RecordStore {
     public var now = Timestamp(milliseconds: 1_000_000)
     public var allowsPages = true
     public var allowsLargeFields = true
-    /// Includes expired values.
+    /// The values by key, including expired ones.
     public private(set) var values: [Bytes: NewValue] = [:]
     public private(set) var pages: [PageID: Bytes] = [:]
-    /// Since the start of the latest `atomically`.
+    /// The work done since the start of the latest `atomically`.
     public private(set) var usage = Usage()
 
     private var generator: SeededRandom

@@ -32,9 +32,9 @@ final class Page {
 
     /// Nil for a root, which lies in the record of its key.
     let number: UInt32?
-    /// Never empty.
+    /// The encoded page, which is never empty.
     private(set) var bytes: Bytes
-    /// Differs from what is stored.
+    /// The page differs from its stored version.
     private(set) var isChanged = false
     /// The path of the latest descent: the parent, and the offset of this page's entry in it.
     var parent: Page?

@@ -5,9 +5,9 @@ import KVBase
 final class PageCache {
     let store: any RecordStore
     let key: Bytes
-    /// A collection that has pages keeps using them.
+    /// Whether pages may be written. This is always true for a collection that already has some.
     let allowsPages: Bool
-    /// 0 while no page is stored.
+    /// The collection's ID in the keys of its pages; 0 while no page is stored.
     private(set) var owner: UInt64
     /// The number of pages, not counting the key page.
     private(set) var count: Int
@@ -15,7 +15,7 @@ final class PageCache {
     private(set) var allocations: Int
 
     private var pages: [UInt32: Page] = [:]
-    /// In the order of first use, which makes the order of writes reproducible.
+    /// The cached pages in the order of first use, which makes the order of writes reproducible.
     private var used: [Page] = []
     private var freed: [UInt32] = []
 
@@ -33,8 +33,8 @@ final class PageCache {
 
     var hasChanges: Bool { !freed.isEmpty || used.contains { $0.isChanged } }
 
-    /// Levels fall with each step, so a descent ends even if the pages are damaged.
-    /// `keepsLeaf`: false for a leaf that is read once and not changed.
+    /// Reads a child page. Its level must be lower, so a descent ends even if pages are damaged. `keepsLeaf` is false
+    /// for a leaf that is read once and not changed.
     func child(_ slot: Page.Slot, of parent: Page, keepsLeaf: Bool = true) throws(DatabaseError)
         -> Page
     {
@@ -76,7 +76,7 @@ final class PageCache {
         count -= 1
     }
 
-    /// Afterwards `owner` is 0 exactly if there are no pages.
+    /// Writes the changed pages. Afterwards `owner` is 0 exactly if there are no pages.
     func flush() throws(DatabaseError) {
         if owner != 0 {
             for number in freed { try put(nil, as: number) }
@@ -99,7 +99,7 @@ final class PageCache {
         return bytes
     }
 
-    /// A busy queue uses up all 2^32 numbers. From then on, old pages may be in the way.
+    /// Whether a page number is in use, which is possible once a busy queue has used up all 2^32 numbers.
     private func isTaken(_ number: UInt32) throws(DatabaseError) -> Bool {
         guard allocations > UInt32.max else { return false }
         if number == PageID.keyPageNumber || pages[number] != nil { return true }

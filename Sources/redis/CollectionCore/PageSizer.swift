@@ -44,7 +44,7 @@ struct PageSizer {
         return total
     }
 
-    /// Nil if the pages exceed the budget.
+    /// Returns the total size of all pages; nil if they exceed the budget.
     private func walk(budget: Int) throws(DatabaseError) -> Int? {
         let bytesMax = budget - min(pages.count, budget) * Self.lookupBytes
         var (branches, total, largest) = (trees.map(\.root), 0, 0)
@@ -60,7 +60,7 @@ struct PageSizer {
         return total
     }
 
-    /// Each sampled element bears an equal share of every page on its path.
+    /// Extrapolates the size of a tree from samples. Each sampled element bears an equal share of every page on its path.
     private func estimate(_ tree: CountedTree, samples: Int, budget: Int) throws(DatabaseError)
         -> Int
     {

@@ -14,7 +14,7 @@ struct PageSplitter {
         self.growth = growth
     }
 
-    /// Follows the path of the latest descent.
+    /// Splits oversized pages from `start` up to the root, along the path of the latest descent.
     func splitUpwards(from start: Page) throws(DatabaseError) {
         guard pages.allowsPages else { return }
         var page = start

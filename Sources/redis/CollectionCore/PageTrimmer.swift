@@ -29,7 +29,7 @@ struct PageTrimmer {
         }
     }
 
-    /// `range`: relative to the first element below `page`.
+    /// Removes the elements in `range`, which is relative to the first element below `page`.
     private func remove(_ range: Range<Int>, from page: Page) throws(DatabaseError) {
         guard !page.isLeaf else {
             let start = try page.skip(range.lowerBound)
@@ -79,7 +79,7 @@ struct PageTrimmer {
         }
     }
 
-    /// False if they do not fit into one page.
+    /// Merges two neighboring pages. Returns false if they do not fit into one.
     private func merge(_ leftSlot: Page.Slot, _ rightSlot: Page.Slot, of parent: Page)
         throws(DatabaseError) -> Bool
     {

@@ -12,7 +12,7 @@ public struct HashField: Hashable, Sendable {
     public var name: ByteSlice
     public var value: ByteSlice
     public var deadline: Timestamp
-    /// Zero if the field has none of its own.
+    /// The sequencer of the field's last write; zero if the field has none of its own.
     public var sequencer = Sequencer.zero
 
     public init(name: ByteSlice, value: ByteSlice, deadline: Timestamp = .never) {
@@ -61,7 +61,7 @@ public struct PagedHash {
         }
     }
 
-    /// Takes over the fields and the TTL of an inline hash, if there is one. Nil if a field is too large for a page.
+    /// Converts an inline hash, or none, with its TTL. Fails if a field is too large for a page.
     public init?(
         converting inline: StoredValue?, key: Bytes, in store: any RecordStore,
         isVersioned: Bool = false
@@ -110,7 +110,7 @@ public struct PagedHash {
         return field
     }
 
-    /// In the order of their hashes.
+    /// Returns the fields in the order of their names' hashes.
     public func fields() -> Elements<HashField> { tree.all() }
 
     /// In the order of their names, beginning at `start`. May include expired fields, so that the caller can bound its work.
@@ -131,7 +131,7 @@ public struct PagedHash {
         try tree.scan(from: cursor, count: count)
     }
 
-    /// Precondition: `count` is not 0.
+    /// Returns random fields. Precondition: `count` is not 0.
     public func draws(repeats: Bool) -> Elements<HashField> { tree.draws(repeats: repeats) }
 
     // MARK: Changing
@@ -142,7 +142,7 @@ public struct PagedHash {
             sequencer: isVersioned ? sequencerOfWrites() : nil)
     }
 
-    /// Also removes the field's TTL. Returns its new sequencer.
+    /// Sets a field and removes its TTL. Returns its new sequencer.
     public mutating func put(_ value: UnsafeRawBufferPointer, as name: ByteSlice)
         throws(DatabaseError) -> Sequencer
     {
@@ -188,7 +188,7 @@ public struct PagedHash {
         return sequencer
     }
 
-    /// `deadline`: overrides that of the update.
+    /// Applies an update to one field. `deadline` overrides the expiry time that the update sets.
     private mutating func apply(
         _ update: ValueUpdate, to name: ByteSlice, until deadline: Timestamp?, sequencer: Sequencer?
     )
@@ -270,7 +270,7 @@ public struct PagedHash {
         record.secondaryCount - (isVersioned ? record.primary.count : 0)
     }
 
-    /// `.never`, without reading a page, unless every field has a TTL.
+    /// Returns when the last field expires. That is `.never`, without reading a page, unless every field has a TTL.
     private func lastFieldDeadline() throws(DatabaseError) -> Timestamp {
         guard deadlineCount > 0, deadlineCount == record.primary.count else { return .never }
         var entries = record.secondary.entries(deadlineCount - 1..<deadlineCount)

@@ -12,7 +12,7 @@ extension RecordStore {
         }
     }
 
-    /// `value`: that of `source`. The keys must differ, and keep their pages in the same place.
+    /// Renames `source`, whose value is `value`. The keys must differ, and their pages must belong in the same shard.
     public func move(_ value: NewValue, from source: Bytes, to destination: Bytes)
         throws(DatabaseError)
     {
@@ -25,7 +25,7 @@ extension RecordStore {
         try renewSequencers(of: value, at: destination)
     }
 
-    /// A condition that was read from the key before it was replaced must not hold again.
+    /// Gives a versioned hash new sequencers, so that a condition read before the key was replaced cannot hold again.
     private func renewSequencers(of value: NewValue, at key: Bytes) throws(DatabaseError) {
         guard value.kind == .pagedHash else { return }
         var hash = try PagedHash(value, key: key, in: self)

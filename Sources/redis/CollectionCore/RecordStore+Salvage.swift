@@ -107,7 +107,7 @@ private struct SalvageWriter {
         return count
     }
 
-    /// `history`: that of the source, which keeps new entries from reusing the IDs of lost ones.
+    /// Adds stream entries. `history` is that of the source, and keeps new entries from reusing the IDs of lost ones.
     private func writeStream(history: StoredStream.History?) throws(DatabaseError) -> Int {
         var stream = try StoredStream(key, in: store)
         for case .streamEntry(let entry) in findings.map(\.element)

@@ -7,7 +7,7 @@ import ValueCore
 ///
 /// Any call may throw because a limit is reached or a record is not available yet. Callers pass such errors on.
 public protocol RecordStore: AnyObject {
-    /// Constant during a command, transaction or script.
+    /// The time for expiry, which is constant during a command, transaction or script.
     var now: Timestamp { get }
     /// If false, every collection must fit into the record of its key.
     var allowsPages: Bool { get }
@@ -20,7 +20,7 @@ public protocol RecordStore: AnyObject {
     /// or deleted may be left behind: a sweep removes them.
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError)
 
-    /// `key`: the collection's, which determines the shard.
+    /// Reads a page; nil if it is missing. `key` is that of the collection, and determines the shard.
     func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes?
     /// Nil deletes. The content has at most `StoredValue.pageBytesMax` bytes.
     func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError)
@@ -31,7 +31,7 @@ public protocol RecordStore: AnyObject {
     func checkWrite(of byteCount: Int) throws(DatabaseError)
     /// Returns a number from a seeded generator.
     func nextRandom() -> UInt64
-    /// Higher than all sequencers that clients have seen, and lower than those of later writes.
+    /// Returns a sequencer higher than all that clients have seen, and lower than those of later writes.
     func nextSequencer() -> Sequencer
     /// Returns the record's sequencer, or a new one if its last write has none yet. Precondition:
     /// the key has a value.

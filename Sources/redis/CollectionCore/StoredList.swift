@@ -44,7 +44,7 @@ public struct StoredList {
         try record.primary.remove(range)
     }
 
-    /// Only `save` may follow.
+    /// Removes the elements outside the range. Only `save` may follow.
     public func keepOnly(_ range: Range<Int>) throws(DatabaseError) {
         guard !record.discardsWhole(removing: count - range.count) else { return }
         try remove(range.upperBound..<count)

@@ -24,7 +24,7 @@ public struct StoredSet {
         try record.primary.seek(MemberKey.of(member)).isMatch
     }
 
-    /// In the order of their hashes.
+    /// Returns the members in the order of their hashes.
     public func members() -> Elements<ByteSlice> { tree.all() }
 
     public func scan(from cursor: UInt64, count: Int) throws(DatabaseError) -> ScanPage<ByteSlice> {
@@ -33,7 +33,7 @@ public struct StoredSet {
 
     public func draws(repeats: Bool) -> Elements<ByteSlice> { tree.draws(repeats: repeats) }
 
-    /// False if it was there.
+    /// Returns false if the member was already present.
     @discardableResult
     public func insert(_ member: ByteSlice) throws(DatabaseError) -> Bool {
         try CollectionLimits.check(member: member.count)
@@ -43,7 +43,7 @@ public struct StoredSet {
         return !cursor.isMatch
     }
 
-    /// False if it was missing.
+    /// Returns false if the member was missing.
     @discardableResult
     public func remove(_ member: ByteSlice) throws(DatabaseError) -> Bool {
         let cursor = try record.primary.seek(MemberKey.of(member))

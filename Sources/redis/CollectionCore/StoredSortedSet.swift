@@ -54,7 +54,7 @@ public struct StoredSortedSet {
         try record.secondary.seek(ByteSlice(ordered: score.ordered + (orEqual ? 1 : 0))).position
     }
 
-    /// Meaningful only if the members are sorted too, as they are when all scores are equal.
+    /// Counts the members below `member`. That is meaningful only if members are sorted, as they are when all scores are equal.
     public func count(belowMember member: ByteSlice, orEqual: Bool) throws(DatabaseError) -> Int {
         var (low, high) = (0, count)
         while low < high {
@@ -107,7 +107,7 @@ public struct StoredSortedSet {
         return (old, new)
     }
 
-    /// False if it was missing.
+    /// Returns false if the member was missing.
     public func remove(_ member: ByteSlice) throws(DatabaseError) -> Bool {
         let cursor = try record.primary.seek(MemberKey.of(member))
         guard cursor.isMatch else { return false }
@@ -117,7 +117,7 @@ public struct StoredSortedSet {
         return true
     }
 
-    /// Only `save` may follow.
+    /// Removes the members with these ranks. Only `save` may follow.
     public func remove(ranks: Range<Int>) throws(DatabaseError) {
         guard !record.discardsWhole(removing: ranks.count) else { return }
         var entries = record.secondary.entries(ranks)

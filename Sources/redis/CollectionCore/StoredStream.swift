@@ -120,7 +120,7 @@ public struct StoredStream {
         history.entriesAdded &+= 1
     }
 
-    /// False if it was missing.
+    /// Returns false if the entry was missing.
     public mutating func remove(_ id: StreamID) throws(DatabaseError) -> Bool {
         let cursor = try record.primary.seek(id.key)
         guard cursor.isMatch else { return false }

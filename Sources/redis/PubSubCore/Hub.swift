@@ -11,7 +11,7 @@ public struct Hub: Sendable {
 
     /// Whether the node is the hub that a batch is meant for.
     public enum Standing: Sendable {
-        /// It owns the shard and has a lease in that term, so no other node is the hub.
+        /// The node owns the shard and has a lease in that term, so no other node is the hub.
         case serving
         case notLeader
         case staleEpoch
@@ -117,7 +117,7 @@ public struct Hub: Sendable {
         }
     }
 
-    /// Returns the number of receivers.
+    /// Sends a message to the routers of its subscribers, and returns the number of receivers.
     private mutating func forward(
         _ publication: Publication, _ work: inout Int, _ backlog: (RouterID) -> Int,
         _ output: inout Output
@@ -143,7 +143,7 @@ public struct Hub: Sendable {
         return total
     }
 
-    /// A request subscribes to all of its names or to none.
+    /// Checks the limits on subscriptions in advance, since a request subscribes to all of its names or to none.
     private func checkSpace(
         for names: [Bytes], _ kind: SubscriptionKind, _ subscriber: SubscriptionIndex.Subscriber
     ) throws(DatabaseError) {

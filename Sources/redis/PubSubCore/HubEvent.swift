@@ -41,9 +41,9 @@ public enum HubResult: Hashable, Sendable {
 public enum HubEvent: Hashable, Sendable {
     /// Sent once to a router, however many of its clients receive it.
     case message(Publication)
-    /// For the first requests of a batch. The others had no effect, and must be sent again.
+    /// The results of the first requests of a batch. The others had no effect, and must be sent again.
     case results(serial: UInt64, [HubResult])
-    /// The node is not the hub at the moment, and the batch had no effect.
+    /// The node is not currently the hub, and the batch had no effect.
     case refused(serial: UInt64, isMapStale: Bool)
     /// The hub has dropped all subscriptions of this router.
     case ended(HubTerm)

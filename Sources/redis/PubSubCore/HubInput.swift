@@ -23,11 +23,11 @@ public struct HubTerm: Hashable, Sendable {
     }
 }
 
-/// `client` is a connection's number in its router.
+/// A request to the hub. `client` is a connection's number in its router.
 public enum HubRequest: Hashable, Sendable {
     case publish(Publication)
     case subscribe(client: UInt32, SubscriptionKind, [Bytes])
-    /// Without names, from all of that kind.
+    /// Ends the named subscriptions, or all of that kind if there are no names.
     case unsubscribe(client: UInt32, SubscriptionKind, [Bytes])
     case listNames(SubscriptionKind, pattern: Bytes)
     case countSubscribers(SubscriptionKind, [Bytes])
@@ -113,9 +113,9 @@ public enum HubRequest: Hashable, Sendable {
 }
 
 public struct HubBatch: Hashable, Sendable {
-    /// Repeated in the response.
+    /// The number of the batch, which the response repeats.
     public let serial: UInt64
-    /// Why the router takes the node for the hub: it leads in this term, and its group owns this shard.
+    /// The router's evidence that the node is the hub: it leads in this term, and its group owns this shard.
     public let term: HubTerm
     public let shard: ShardID
     public let epoch: Epoch

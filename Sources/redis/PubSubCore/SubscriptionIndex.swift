@@ -18,9 +18,9 @@ public struct SubscriptionIndex: Sendable {
         }
     }
 
-    /// By name. Each list is sorted and not empty.
+    /// The subscribers of each name. Each list is sorted and not empty.
     private var audiences = ByKind<[Bytes: [Subscriber]]>([:])
-    /// Has no entry for a subscriber without subscriptions.
+    /// The names that each subscriber has subscribed to. A subscriber without any has no entry.
     private var holdings: [Subscriber: ByKind<Set<Bytes>>] = [:]
     /// The keys of `audiences[.pattern]`, oldest first.
     private var patterns: [GlobPattern] = []

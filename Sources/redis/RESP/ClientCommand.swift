@@ -2,15 +2,15 @@
 
 import KVBase
 
-/// What one command of a client turned out to be.
+/// The result of parsing one command from a client.
 public enum ClientCommand {
     case command(ParsedCommand)
     /// The command was read to its end but not kept. Reply with an error, and continue.
     case oversized(OversizedCommand)
 }
 
-/// The arguments of one command, the name first; at least one. Everything here points into the
-/// buffers of the parser and is valid during the call that hands it out, no longer.
+/// The arguments of one command, starting with its name. They point into the parser's buffers, and are valid only
+/// during the call that provides them.
 public struct ParsedCommand {
     struct Argument {
         var offset: Int
@@ -20,10 +20,10 @@ public struct ParsedCommand {
     let base: UnsafeRawPointer
     let arguments: UnsafeBufferPointer<Argument>
 
-    /// Arguments, the name included.
+    /// The number of arguments, including the name.
     public var count: Int { arguments.count }
 
-    /// From the first byte of the name to the last of the arguments.
+    /// The size from the first byte of the name to the last byte of the arguments.
     public var byteCount: Int {
         guard let first = arguments.first, let last = arguments.last else { return 0 }
         return last.offset + last.count - first.offset
@@ -88,7 +88,7 @@ public struct CommandLimits: Hashable, Sendable {
     public var commandBytesMax = Limits.commandBytesMax
     /// Most bytes of a command that is skipped as oversized.
     public var skippedCommandBytesMax = 4 * Limits.commandBytesMax
-    /// Longest inline command, as Redis has it.
+    /// The longest inline command, which is the same as in Redis.
     public var inlineBytesMax = 64 << 10
 
     public init() {}

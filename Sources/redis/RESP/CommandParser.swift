@@ -12,9 +12,9 @@ struct CommandParser {
     enum Step {
         /// More bytes are needed. `consumed` bytes at the front may be dropped.
         case incomplete(consumed: Int)
-        /// Nothing to do: an empty line, an empty array.
+        /// The input was an empty line or an empty array, which is ignored.
         case nothing(consumed: Int)
-        /// A command; its arguments are in `arguments`, see `base`.
+        /// A whole command was parsed, and `arguments` has the positions of its arguments.
         case command(consumed: Int)
         case oversized(OversizedCommand, consumed: Int)
     }
@@ -48,8 +48,7 @@ struct CommandParser {
 
     init(limits: CommandLimits) { self.limits = limits }
 
-    /// Goes on with the command at the start of `buffer`. Throws `malformed` for bytes that are no
-    /// command: the connection cannot be used further.
+    /// Continues to parse the command at the start of `buffer`. After it throws `malformed`, the connection is unusable.
     mutating func advance(_ buffer: UnsafeRawBufferPointer) throws(DatabaseError) -> Step {
         while true {
             switch phase {
@@ -148,7 +147,7 @@ struct CommandParser {
         return .oversized(oversized, consumed: consumed)
     }
 
-    /// Back to the start of a command; returns the length of the one that ended.
+    /// Prepares for the next command, and returns the length of the one that ended.
     private mutating func reset() -> Int {
         let consumed = offset
         phase = .start

@@ -29,12 +29,10 @@ public struct CommandReader {
         hasFailed = true
     }
 
-    /// Takes bytes that came and calls `handle` for each command that is complete. When `handle`
-    /// returns false the rest is kept for `resume`. `handle` must not touch this reader, and what
-    /// it is given is valid during the call only.
+    /// Handles received bytes, and calls `handle` for each complete command. If that returns false, the rest is
+    /// buffered for `resume`. `handle` must not use this reader, and its argument is valid only during the call.
     ///
-    /// Throws `malformed` with the text for the client: send it and close. The reader takes no more
-    /// bytes after that.
+    /// Throws `malformed` with the text to send to the client before closing. The reader accepts no more bytes after that.
     public mutating func receive(
         _ bytes: UnsafeRawBufferPointer, _ handle: (ClientCommand) -> Bool
     ) throws(DatabaseError) {
@@ -63,7 +61,7 @@ public struct CommandReader {
         swap(&current, &input)
     }
 
-    /// Returns how many bytes at the front are used up.
+    /// Handles the complete commands in the buffer, and returns how many bytes it has consumed.
     private mutating func process(
         _ bytes: UnsafeRawBufferPointer, _ handle: (ClientCommand) -> Bool
     ) throws(DatabaseError) -> Int {

@@ -10,7 +10,7 @@ struct InlineSplitter {
 
     init(line: UnsafeRawBufferPointer) { self.line = line }
 
-    /// Appends the next argument's bytes to `bytes` and tells where they are; nil at the end.
+    /// Appends the next argument to `bytes` and returns its position there; nil at the end of the line.
     mutating func next(into bytes: inout [UInt8]) throws(DatabaseError) -> ParsedCommand.Argument? {
         while offset < line.count, Self.isSpace(line[offset]) { offset += 1 }
         guard offset < line.count else { return nil }

@@ -5,7 +5,7 @@ import KVBase
 /// A growing window over a stream: appended at the end, consumed at the front. Gives memory back
 /// once most of it is consumed, so that thousands of quiet connections hold none.
 public struct InputBuffer: Sendable {
-    /// Above this, unused memory is given back.
+    /// Unused capacity above this size is freed.
     static let keptBytesMax = 16 << 10
 
     private var storage: [UInt8] = []

@@ -85,7 +85,7 @@ public struct ReplyParser: Sendable {
         self.elementsMax = elementsMax
     }
 
-    /// Takes bytes that came.
+    /// Appends received bytes to the input.
     public mutating func append(_ bytes: UnsafeRawBufferPointer) { input.append(bytes) }
 
     /// The next whole reply; nil when more bytes are needed. Throws `malformed`: the connection
@@ -110,7 +110,7 @@ public struct ReplyParser: Sendable {
 
     // MARK: Aggregates
 
-    /// Puts a reply where it belongs; returns the outermost one when that is complete.
+    /// Adds a reply to its enclosing aggregate. Returns the outermost reply once that is complete.
     private mutating func complete(with reply: RESPReply) -> RESPReply? {
         guard !stack.isEmpty else { return reply }
         stack[stack.count - 1].elements.append(reply)
@@ -204,7 +204,7 @@ public struct ReplyParser: Sendable {
         return .aggregate(kind, count * factor)
     }
 
-    /// Nil for -1, the null of RESP2.
+    /// Parses the length of a bulk string or aggregate; nil for -1, the null of RESP2.
     private static func length(_ line: UnsafeRawBufferPointer, max: Int) throws(DatabaseError)
         -> Int?
     {

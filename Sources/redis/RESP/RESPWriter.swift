@@ -11,7 +11,7 @@ public enum RESPVersion: UInt8, Sendable {
 /// Appends replies to one buffer; `take` hands it to the connection without a copy. Aggregates are
 /// written as a header followed by as many replies as it announced.
 public struct RESPWriter: Sendable {
-    /// The version that the types without a RESP2 form follow.
+    /// The protocol version, which decides how the types that RESP2 lacks are written.
     public var version: RESPVersion
     public private(set) var bytes: [UInt8] = []
 
@@ -20,14 +20,14 @@ public struct RESPWriter: Sendable {
     public var count: Int { bytes.count }
     public var isEmpty: Bool { bytes.isEmpty }
 
-    /// Hands the bytes out and starts over.
+    /// Removes and returns the written bytes.
     public mutating func take() -> [UInt8] {
         var out: [UInt8] = []
         swap(&out, &bytes)
         return out
     }
 
-    /// Hands the bytes out, and goes on with what `send` returns: an empty array, whose memory is used.
+    /// Passes the written bytes to `send`, and reuses the memory of the empty array that it returns.
     @inlinable
     public mutating func handOut(_ send: (consuming [UInt8]) -> [UInt8]) {
         reuse(send(take()))
@@ -135,7 +135,7 @@ public struct RESPWriter: Sendable {
         header(version == .three ? UInt8(ascii: ">") : UInt8(ascii: "*"), Int64(count))
     }
 
-    /// Replies that another writer has encoded.
+    /// Appends replies that another writer has encoded.
     public mutating func append(encoded: UnsafeRawBufferPointer) {
         bytes.append(contentsOf: encoded)
     }
@@ -165,7 +165,7 @@ public struct RESPWriter: Sendable {
 }
 
 extension [UInt8] {
-    /// Room for `count` more bytes, growing geometrically as `append` does.
+    /// Reserves capacity for `count` more bytes, growing geometrically as `append` does.
     fileprivate mutating func reserveCapacity(growingBy count: Int) {
         let needed = self.count + count
         if needed > capacity { reserveCapacity(Swift.max(needed, 2 * capacity)) }

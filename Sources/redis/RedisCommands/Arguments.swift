@@ -51,7 +51,7 @@ extension ParsedCommand {
         }
     }
 
-    /// `hasValue`: the value follows the key.
+    /// Checks the size of the key at `position` and, with `hasValue`, of the value that follows it.
     public func checkRecordSize(at position: Int, hasValue: Bool = false) throws(DatabaseError) {
         let (key, value) = (self[position].count, hasValue ? self[position + 1].count : 0)
         guard key > Limits.keyBytesMax || value > Limits.valueBytesMax else { return }
@@ -88,12 +88,12 @@ extension ParsedCommand {
 }
 
 extension GetRequest {
-    /// For a command whose arguments are all keys.
+    /// Parses a command whose arguments are all keys.
     static func keys(_ command: ParsedCommand) throws(DatabaseError) -> GetRequest {
         GetRequest(positions: try command.list(from: 1))
     }
 
-    /// For a subcommand with one key.
+    /// Parses a subcommand that has one key.
     public static func subcommandKey(_ command: ParsedCommand) throws(DatabaseError) -> GetRequest {
         try command.checkSizes()
         return GetRequest(positions: 2..<3)

@@ -30,7 +30,7 @@ public enum CommandGroup: String, Sendable {
 }
 
 public struct CommandSpec: Sendable {
-    /// In lower case; `client|id` for a subcommand.
+    /// The name in lower case, such as `client|id` for a subcommand.
     public var name: String
     /// The number of arguments, including the name. A negative number is a minimum.
     public var arity: Int
@@ -38,7 +38,7 @@ public struct CommandSpec: Sendable {
     public var access: CommandAccess
     /// The position of the first key or table name; 0 for none.
     public var keyPosition: Int
-    /// Counted from the end when negative; nil for a single key.
+    /// The position of the last key, counted from the end if negative; nil for a single key.
     public var lastKeyPosition: Int?
     public var keyStep: Int
     /// For a command whose arguments determine where its keys are. Must accept any arguments that the arity allows.
@@ -93,7 +93,7 @@ public struct CommandSpec: Sendable {
         return stride(from: keyPosition, through: last < 0 ? count + last : last, by: keyStep)
     }
 
-    /// The same for any command, including one with `findKeys`.
+    /// Returns the positions of the keys of any command, including one with `findKeys`.
     public func keyPositions(of command: ParsedCommand) -> [Int] {
         findKeys?(command) ?? keyPositions(in: command.count).map(Array.init) ?? []
     }
@@ -119,6 +119,6 @@ public struct CommandSpec: Sendable {
         if case .names(_, let perhaps) = access { perhaps.contains(.create) } else { false }
     }
 
-    /// For ACL CAT and COMMAND LIST FILTERBY ACLCAT.
+    /// The command's ACL categories, for ACL CAT and COMMAND LIST FILTERBY ACLCAT.
     public var categories: [String] { [isWrite ? "write" : "read", group.rawValue] }
 }

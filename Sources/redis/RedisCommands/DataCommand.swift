@@ -27,7 +27,7 @@ public struct DataCommand: Sendable {
     /// The name of the original, if this is an alias.
     public let canonicalName: String
     public let operation: StoreOperation
-    /// Nil for a scan, whose request has the format.
+    /// The format of the reply; nil for a scan, whose request has the format.
     public let reply: ReplyFormat?
     public let variants: [Variant]
     /// A more helpful error than the usual one for too few arguments.
@@ -62,7 +62,7 @@ public struct DataCommand: Sendable {
         return alias
     }
 
-    /// In the order of COMMAND LIST.
+    /// All data commands except subcommands, in the order of COMMAND LIST.
     public static let topLevel: [DataCommand] = [
         HashCommands.basic, RecordCommands.basic, HashCommands.scans, [RecordCommands.list],
         HashCommands.counters, HashExpiryCommands.all, StringCommands.all, KeyCommands.all,

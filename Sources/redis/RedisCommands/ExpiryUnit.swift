@@ -20,7 +20,7 @@ struct ExpiryUnit: Equatable {
 
     var argumentName: String { inSeconds ? "seconds" : "milliseconds" }
 
-    /// `latest`: the last expiry time allowed, in Unix milliseconds.
+    /// Converts an argument to a lifetime. `latest` is the last expiry time allowed, in Unix milliseconds.
     func lifetime(
         _ count: Int64, least: Int64 = .min, latest: Int64 = .max, command name: String
     ) throws(DatabaseError) -> Lifetime {

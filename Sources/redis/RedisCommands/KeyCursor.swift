@@ -3,7 +3,7 @@
 import KVBase
 
 enum KeyCursor {
-    /// Twice as many digits fit into the longest argument that a router takes.
+    /// The longest key that is written in hexadecimal, so that its digits still fit into one argument.
     private static let hexKeyBytesMax = 512 << 10
 
     /// `k` and the key in hexadecimal, or `b` and the key itself when it is long. The letter keeps the

@@ -22,7 +22,7 @@ extension ErrorCode {
 }
 
 extension RESPReply {
-    /// Several error codes can share one reply code.
+    /// Whether this is an error with the reply code of `code`, which several error codes can share.
     public func isError(_ code: ErrorCode) -> Bool {
         guard case .error(let line) = self else { return false }
         return line.prefix { $0 != " " } == code.replyCode.description
@@ -34,7 +34,7 @@ extension RESPWriter {
         self.error(error.code.replyCode, error.message)
     }
 
-    /// A sequencer as text, without a string in between.
+    /// Writes a sequencer as text, without allocating a string.
     mutating func bulk(_ sequencer: Sequencer) {
         withUnsafeTemporaryAllocation(byteCount: 34, alignment: 1) { text in
             Self.hex(sequencer.time, digits: 16, into: text, at: 0)

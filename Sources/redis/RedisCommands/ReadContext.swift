@@ -5,7 +5,7 @@ import KVBase
 /// The versions that a client has read of one key. It names the key, because its marks would
 /// otherwise supersede unread values of another.
 public struct ReadContext: Hashable, Sendable {
-    /// `QuorumRecord.marks`.
+    /// The versions that were read, as in `QuorumRecord.marks`.
     public let marks: [Sequencer]
     private let owner: UInt32
 

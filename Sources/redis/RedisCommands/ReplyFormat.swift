@@ -6,7 +6,7 @@ import ValueCore
 
 /// How results become a reply. They arrive in any order and are handled one at a time.
 public enum ReplyFormat: Sendable {
-    /// Must throw before it writes anything.
+    /// Writes the reply for one result. If it throws, it must do so before it writes anything.
     public typealias Element =
         @Sendable (StoreResult, inout RESPWriter) throws(DatabaseError) -> Void
 

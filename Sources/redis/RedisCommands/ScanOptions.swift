@@ -7,11 +7,11 @@ import ValueCore
 public struct ScanOptions {
     public private(set) var count = 10
     private var pattern: GlobPattern?
-    /// In lower case.
+    /// The argument of the option TYPE, in lower case.
     private var typeName: String?
     fileprivate var hasValues: Bool
 
-    /// For SSCAN and ZSCAN.
+    /// Parses the options of SSCAN and ZSCAN.
     public init(ofMembers command: ParsedCommand) throws(DatabaseError) {
         try self.init(command, from: 3, isOfKeys: false, isOfFields: false)
     }

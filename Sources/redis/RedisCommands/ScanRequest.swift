@@ -109,7 +109,7 @@ public struct ScanReply: Sendable {
 
     public static let count = ScanReply(header: { $1.integer(Int64($0.count)) }, entry: { _, _ in })
     static let keys = ScanReply(header: { $1.array(count: $0.count) }, entry: { $1.bulk($0.key) })
-    /// For at most one entry.
+    /// A reply that is the key of the only entry, or a null if there is none.
     static let keyOrNull = ScanReply(
         header: { if $0.count == 0 { $1.null() } }, entry: { $1.bulk($0.key) })
 }

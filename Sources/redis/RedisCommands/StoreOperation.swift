@@ -44,7 +44,7 @@ public enum Projection: Sendable {
 
 /// Classifies an update for flow control and metrics.
 public enum UpdateKind: Sendable {
-    /// Has a short reply.
+    /// The update has a short reply.
     case modify
     /// Replies with the previous value.
     case getAndModify, getAndDelete

@@ -20,9 +20,9 @@ public struct StoreResult {
     public var now: Timestamp?
     /// The record's version. It is set only for `Target.records`.
     public var sequencer = Sequencer.zero
-    /// The level reached, if the request named one.
+    /// The acknowledgement level that a write reached, if the request named one.
     public var acks: WriteAcks?
-    /// Set if the request allowed a stale read.
+    /// How outdated the value may be; set only if the request allowed a stale read.
     public var staleness: Nanoseconds?
 
     @inlinable

@@ -204,7 +204,7 @@ extension DatabaseError {
     public static let contextNotSupported = DatabaseError(
         .invalidRequest, "CONTEXT applies only to tables created with CONFLICTS KEEP")
 
-    /// `found`: zero if there is no record.
+    /// The error for a failed condition. `found` is the record's sequencer, or zero if there is no record.
     public static func conditionFailed(found: Sequencer) -> DatabaseError {
         DatabaseError(
             .conditionFailed,

@@ -216,7 +216,7 @@ enum StringCommands {
 
     private struct Options {
         var conditions: UpdateOptions = []
-        /// KEEPTTL or PERSIST.
+        /// The lifetime that KEEPTTL or PERSIST selects.
         var fixed: Lifetime?
         var unit: ExpiryUnit?
         /// The position of the number to which `unit` applies.
