@@ -21,7 +21,7 @@ public struct SubscriptionIndex: Sendable {
     /// The subscribers of each name. Each list is sorted and not empty.
     private var audiences = ByKind<[Bytes: [Subscriber]]>([:])
     /// The names that each subscriber has subscribed to. A subscriber without any has no entry.
-    private var holdings: [Subscriber: ByKind<Set<Bytes>>] = [:]
+    private var subscriptions: [Subscriber: ByKind<Set<Bytes>>] = [:]
     /// The keys of `audiences[.pattern]`, oldest first.
     private var patterns: [GlobPattern] = []
     /// Subscriptions, and the bytes of their names.
@@ -36,24 +36,26 @@ public struct SubscriptionIndex: Sendable {
     public mutating func insert(
         _ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber
     ) {
-        guard holdings[subscriber, default: ByKind([])][kind].insert(name).inserted else { return }
+        guard subscriptions[subscriber, default: ByKind([])][kind].insert(name).inserted else {
+            return
+        }
         count += 1
         byteCount += name.count
         if kind == .pattern, audiences[kind][name] == nil { patterns.append(GlobPattern(name)) }
-        let position = Self.position(of: subscriber, in: audiences[kind][name] ?? [])
+        let position = audiences[kind][name]?.partitioningIndex { $0 >= subscriber } ?? 0
         audiences[kind][name, default: []].insert(subscriber, at: position)
     }
 
     public mutating func remove(
         _ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber
     ) {
-        guard holdings[subscriber]?[kind].remove(name) != nil else { return }
-        if count(of: subscriber) == 0 { holdings[subscriber] = nil }
+        guard subscriptions[subscriber]?[kind].remove(name) != nil else { return }
+        if count(of: subscriber) == 0 { subscriptions[subscriber] = nil }
         leaveAudience(of: name, kind, subscriber)
     }
 
     public mutating func removeAll(of subscriber: Subscriber) {
-        guard let held = holdings.removeValue(forKey: subscriber) else { return }
+        guard let held = subscriptions.removeValue(forKey: subscriber) else { return }
         for kind in SubscriptionKind.allCases {
             for name in held[kind] { leaveAudience(of: name, kind, subscriber) }
         }
@@ -65,7 +67,7 @@ public struct SubscriptionIndex: Sendable {
         count -= 1
         byteCount -= name.count
         guard subscriberCount(of: name, kind) == 1 else {
-            let position = Self.position(of: subscriber, in: audiences[kind][name]!)
+            let position = audiences[kind][name]!.partitioningIndex { $0 >= subscriber }
             audiences[kind][name]!.remove(at: position)
             return
         }
@@ -73,34 +75,25 @@ public struct SubscriptionIndex: Sendable {
         if kind == .pattern { patterns.removeAll { $0.bytes == name } }
     }
 
-    private static func position(of subscriber: Subscriber, in sorted: [Subscriber]) -> Int {
-        var (low, high) = (0, sorted.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if sorted[middle] < subscriber { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
-
     // MARK: By subscriber
 
-    public var subscribers: [Subscriber] { holdings.keys.sorted() }
+    public var subscribers: [Subscriber] { subscriptions.keys.sorted() }
 
     public func count(of subscriber: Subscriber) -> Int {
         SubscriptionKind.allCases.reduce(0) { $0 + count(of: subscriber, $1) }
     }
 
     public func count(of subscriber: Subscriber, _ kind: SubscriptionKind) -> Int {
-        holdings[subscriber]?[kind].count ?? 0
+        subscriptions[subscriber]?[kind].count ?? 0
     }
 
     /// Returns the subscriber's names of this kind, sorted.
     public func names(of subscriber: Subscriber, _ kind: SubscriptionKind) -> [Bytes] {
-        holdings[subscriber]?[kind].sorted { $0.lexicographicallyPrecedes($1) } ?? []
+        subscriptions[subscriber]?[kind].sorted { $0.lexicographicallyPrecedes($1) } ?? []
     }
 
     func contains(_ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber) -> Bool {
-        holdings[subscriber]?[kind].contains(name) ?? false
+        subscriptions[subscriber]?[kind].contains(name) ?? false
     }
 
     // MARK: By name

@@ -39,7 +39,7 @@ public struct BlockedClients<Waiter> {
             wait.keys.map { QueueID(key: .init(table, HashedBytes($0)), consumes: wait.consumes) })
         clients[ticket] = (waiter, ids)
         for id in ids {
-            let index = queues[id]?.place(of: ticket) ?? 0
+            let index = queues[id]?.partitioningIndex(where: { $0 >= ticket }) ?? 0
             queues[id, default: []].insert(ticket, at: index)
         }
         return ticket
@@ -49,7 +49,9 @@ public struct BlockedClients<Waiter> {
     public mutating func remove(_ ticket: Ticket) -> Waiter? {
         guard let client = clients.removeValue(forKey: ticket) else { return nil }
         for id in client.queues {
-            guard let index = queues[id]?.place(of: ticket) else { continue }
+            guard let index = queues[id]?.partitioningIndex(where: { $0 >= ticket }) else {
+                continue
+            }
             queues[id]!.remove(at: index)
             if queues[id]!.isEmpty { queues[id] = nil }
         }
@@ -70,17 +72,5 @@ public struct BlockedClients<Waiter> {
     public mutating func removeAll() -> [Waiter] {
         defer { (clients, queues) = ([:], [:]) }
         return clients.sorted { $0.key < $1.key }.map(\.value.waiter)
-    }
-}
-
-extension Array where Element: Comparable {
-    /// The position of the first element that is not below `ticket`.
-    fileprivate func place(of ticket: Element) -> Int {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if self[middle] < ticket { low = middle + 1 } else { high = middle }
-        }
-        return low
     }
 }

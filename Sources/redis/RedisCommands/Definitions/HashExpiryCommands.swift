@@ -7,7 +7,7 @@ import ValueCore
 
 enum HashExpiryCommands {
     /// The latest expiry time of a field, in Unix milliseconds, as in Redis.
-    private static let fieldMomentMax: Int64 = (1 << 46) - 1
+    private static let fieldExpiryMax: Int64 = (1 << 46) - 1
 
     static let all: [DataCommand] = [
         expire(
@@ -177,7 +177,7 @@ enum HashExpiryCommands {
         guard count >= 0 else {
             throw DatabaseError(.invalidRequest, "invalid expire time, must be >= 0")
         }
-        return try unit.lifetime(count, latest: fieldMomentMax, command: name)
+        return try unit.lifetime(count, latest: fieldExpiryMax, command: name)
     }
 
     /// Parses `FIELDS count field ...` to the end, and returns the positions of the fields.

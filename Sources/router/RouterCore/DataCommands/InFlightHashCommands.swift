@@ -109,20 +109,11 @@ struct InFlightHashCommands: Sendable {
     }
 
     private func index(of slot: UInt32) -> Int {
-        var low = 0
-        var high = entries.count - 1
-        while low < high {
-            let middle = (low + high) / 2
-            // Serials wrap around.
-            if Int32(bitPattern: entries[middle].slot &- slot) < 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
+        // Serials wrap around.
+        let index = entries.partitioningIndex { Int32(bitPattern: $0.slot &- slot) >= 0 }
         precondition(
-            entries[low].slot == slot,
+            index < entries.count && entries[index].slot == slot,
             "internal error: the hash command is not tracked as in flight")
-        return low
+        return index
     }
 }

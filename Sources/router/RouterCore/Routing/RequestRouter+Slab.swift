@@ -268,26 +268,16 @@ extension RequestRouter {
     func nodeName(_ node: NodeID) -> String { map.nodes[node]?.name ?? "node \(node)" }
 
     func linkIndex(of node: NodeID) -> UInt32? {
-        let position = linkPosition(of: node)
+        let position = linkIndexes.partitioningIndex { $0.node >= node }
         guard position < linkIndexes.count, linkIndexes[position].node == node else { return nil }
         return linkIndexes[position].index
     }
 
     mutating func addLink(_ node: NodeID) {
-        let position = linkPosition(of: node)
+        let position = linkIndexes.partitioningIndex { $0.node >= node }
         guard position == linkIndexes.count || linkIndexes[position].node != node else { return }
         linkIndexes.insert((node, UInt32(links.count)), at: position)
         links.append(NodeLink(node: node))
-    }
-
-    private func linkPosition(of node: NodeID) -> Int {
-        var low = 0
-        var high = linkIndexes.count
-        while low < high {
-            let middle = (low + high) / 2
-            if linkIndexes[middle].node < node { low = middle + 1 } else { high = middle }
-        }
-        return low
     }
 
     /// The open link to the leader of `group`, `PendingOperation.none` when there is none.
