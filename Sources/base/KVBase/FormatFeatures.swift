@@ -82,6 +82,8 @@ extension FormatVersion {
     @inlinable public static var shardInspection: Self { .seventh }
     /// Hash fields and members that are longer than a key.
     @inlinable public static var largeFields: Self { .seventh }
+    /// The result of a program names the large hashes that a router with `hashes.convert` is to convert.
+    @inlinable public static var conversionRequests: Self { .seventh }
     /// `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
     @inlinable public static var keyIntrospection: Self { .seventh }
     /// Nodes report the measured time of requests, and peers report their strain.

@@ -140,5 +140,3 @@ final class EvaluationPolicy {
     }
 
 }
-
-extension FormatVersion { static var conversionRequests: Self { .seventh } }
