@@ -1,6 +1,6 @@
 /// Creates each executor that most connections never need when a command first uses it.
 ///
-/// Together they take about 3 KiB, which would nearly double the memory of an idle connection. They depend only on each
+/// Together they take about 2.5 KiB, against about 4 KiB for the rest of an idle connection. They depend only on each
 /// other and on the parts that `init` receives, so none of them can call the code that calls it.
 final class LazyExecutors {
     /// The executors that have been created. One that is nil has no work in flight.
