@@ -44,6 +44,8 @@ public final class Evaluation {
     public var wait: Wait?
     /// A hash command has outgrown the inline form.
     public internal(set) var hasGrownHash = false
+    /// Set by a command that leaves an inline hash large.
+    var largeHash: ProgramResult.LargeHash?
 
     public init(
         store: any RecordStore, version: RESPVersion, largeHashes: LargeHashes = .paged,
@@ -60,7 +62,7 @@ public final class Evaluation {
 public struct Wait: Sendable {
     /// A write to any of them may unblock the command.
     public var keys: [Bytes]
-    /// It removes what it finds, so a write needs to wake only one such waiter.
+    /// The command removes what it finds, so a write needs to wake only one such waiter.
     public var consumes: Bool
     /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID.
     public var retry: [Bytes]?

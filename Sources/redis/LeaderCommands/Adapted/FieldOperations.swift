@@ -7,17 +7,10 @@ import RedisCommands
 import ValueCore
 
 struct FieldOperations {
-    private let definition: DataCommand
-    private let command: ParsedCommand
-    private let evaluation: Evaluation
-    private let key: Bytes
-
-    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
-        self.definition = definition
-        self.command = command
-        self.evaluation = evaluation
-        key = command.bytes(1)
-    }
+    let definition: DataCommand
+    let command: ParsedCommand
+    let evaluation: Evaluation
+    let key: Bytes
 
     func run() throws(DatabaseError) {
         switch definition.operation {
@@ -83,7 +76,7 @@ struct FieldOperations {
 
     // MARK: Writing
 
-    /// `condition`: must hold for all fields, or none changes.
+    /// Updates fields and writes the reply. `condition` must hold for all fields, or none changes.
     private func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError)
     {
@@ -99,7 +92,7 @@ struct FieldOperations {
 }
 
 extension InlineFields {
-    /// Charges the store for parsing them.
+    /// Parses the fields of an inline hash, and charges the store for that work.
     init(of value: StoredValue?, in store: any RecordStore) throws(DatabaseError) {
         try self.init(of: value, at: store.now)
         try store.charge(all.count * WorkCost.inlineField)

@@ -7,15 +7,9 @@ import RedisCommands
 import ValueCore
 
 struct KeyOperations {
-    private let definition: DataCommand
-    private let command: ParsedCommand
-    private let evaluation: Evaluation
-
-    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
-        self.definition = definition
-        self.command = command
-        self.evaluation = evaluation
-    }
+    let definition: DataCommand
+    let command: ParsedCommand
+    let evaluation: Evaluation
 
     func run() throws(DatabaseError) {
         do { try perform() } catch { throw error.code == .isTable ? .keyIsTable : error }
@@ -51,7 +45,7 @@ struct KeyOperations {
         try ResultWriter(definition, command, count: count, into: evaluation)
     }
 
-    /// To a read, a table is a value of its own kind.
+    /// Reads a key. A table's claim is returned as a value of kind `.table` instead of being an error.
     private func valueOrTable(of key: Bytes) throws(DatabaseError) -> NewValue? {
         do {
             return try store.value(of: key)

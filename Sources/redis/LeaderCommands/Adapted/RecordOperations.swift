@@ -12,7 +12,7 @@ import ShardCore
 import ValueCore
 
 struct RecordOperations {
-    /// Only routers send it. Its reply changes when the key is deleted or replaced, but not with its fields.
+    /// An internal command whose reply changes when a hash is deleted or replaced, but not when its fields change.
     static let identity = LeaderCommand(
         CommandSpec(
             name: LeaderCommands.hashIdentity, arity: 2, group: .rangekeeper, access: .names(.read),
@@ -26,17 +26,10 @@ struct RecordOperations {
             try PagedHash(value, key: key, in: store).baseSequencer?.description ?? "")
     }
 
-    private let definition: DataCommand
-    private let command: ParsedCommand
-    private let evaluation: Evaluation
-    private let key: Bytes
-
-    init(_ definition: DataCommand, _ command: ParsedCommand, _ evaluation: Evaluation) {
-        self.definition = definition
-        self.command = command
-        self.evaluation = evaluation
-        key = command.bytes(1)
-    }
+    let definition: DataCommand
+    let command: ParsedCommand
+    let evaluation: Evaluation
+    let key: Bytes
 
     func run() throws(DatabaseError) {
         switch definition.operation {
@@ -92,7 +85,7 @@ struct RecordOperations {
         }
     }
 
-    /// `value`: nil to delete.
+    /// Sets the field that argument 2 names, or deletes it if `value` is nil.
     private func write(_ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions)
         throws(DatabaseError)
     {

@@ -87,7 +87,9 @@ public struct ProgramRunner {
                 output.wait = wait
             }
             // The router may send the command again in parts, which later commands must not overtake.
-            if let error, error.code == .tooLarge, program.largeHashes == .versioned {
+            if let error, error.code == .tooLarge,
+                program.largeHashes == .versioned || program.convertsHashes
+            {
                 output.result.ending = .failed(error)
                 return false
             }
@@ -119,7 +121,12 @@ public struct ProgramRunner {
                 return
             }
             try CommandReader.forEach(in: program.commands) { command in
-                append(evaluate(command).reply, to: command)
+                let (reply, error) = evaluate(command)
+                // The router then converts the hash, or plans the transaction.
+                if let error, error.code == .tooLarge, program.convertsHashes {
+                    workspace.fail(error)
+                }
+                append(reply, to: command)
                 if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
                 return workspace.failure == nil
             }
@@ -149,7 +156,7 @@ public struct ProgramRunner {
         }
     }
 
-    /// True unless the client is to get the error.
+    /// Returns true if the error ends the program so that it can be sent again, and false if the client gets the error.
     private mutating func stops(after error: DatabaseError) -> Bool {
         if error.fault != nil { fault = error }
         if host.isObstructed || fault != nil { return true }
@@ -161,6 +168,9 @@ public struct ProgramRunner {
     private mutating func append(_ reply: Bytes, to command: ParsedCommand) {
         replyBytes += reply.count + 4
         output.result.replies.append(reply)
+        if program.convertsHashes, let hash = evaluation.largeHash {
+            output.result.largeHashes.append(hash)
+        }
         output.keys.append(Self.firstKey(of: command) ?? ReservedKey.script([]))
     }
 
@@ -175,7 +185,7 @@ public struct ProgramRunner {
     private mutating func evaluate(_ command: ParsedCommand) -> (
         reply: Bytes, error: DatabaseError?
     ) {
-        evaluation.wait = nil
+        (evaluation.wait, evaluation.largeHash) = (nil, nil)
         let (began, definition) = (host.elapsed, LeaderCommands.findIncludingRecords(command))
         let result =
             definition.map { evaluation.run($0, command, in: workspace) }
@@ -205,7 +215,7 @@ public struct ProgramRunner {
 }
 
 extension Evaluation {
-    /// A command that fails changes nothing.
+    /// Runs a command and returns its reply. A command that fails changes nothing.
     func run(_ definition: LeaderCommand, _ command: ParsedCommand, in workspace: Workspace)
         -> (reply: Bytes, error: DatabaseError?)
     {

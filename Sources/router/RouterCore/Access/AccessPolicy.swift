@@ -7,33 +7,33 @@ import SecurityCore
 struct AccessPolicy {
     /// The outcome of a login with a name and password.
     enum Claim {
-        /// No password is wanted.
-        case welcome(Account)
-        /// The password has to be right.
+        /// The login succeeds without a password.
+        case accepted(Account)
+        /// The login succeeds if the password matches this secret.
         case password(PasswordCheck.Secret, Account)
-        /// No password is.
+        /// The login fails whatever the password is.
         case unknownUser
     }
 
     /// The credential that a session logged in with.
     struct PasswordLogin {
         fileprivate let user: String
-        /// Nil for `auth.password`.
+        /// The verifier that the password matched; nil if it matched the setting `auth.password`.
         fileprivate let verifier: Bytes?
         /// The user's latest revocation at the time. Comparing revocations needs no synchronized clocks.
         fileprivate let revokedThrough: UInt64
     }
 
     let state: SecurityState
-    /// `auth.password`, as it is meant and as the first release read it; empty when it is not set.
+    /// The setting `auth.password`, and its text as release 0.1 parsed it. Empty if it is not set.
     private let ownPasswords: [Bytes]
     private let accounts: [String: Account]
-    /// By user name.
+    /// The latest revocation of each user, by name.
     private let revokedThrough: [String: UInt64]
     /// The CAs that are no longer trusted, in DER.
     let formerAuthorities: [Bytes]
     /// Used if there is no user `default`. Has the permissions of a cluster without users.
-    private let everybody = Account(free: User.defaultName)
+    private let implicitDefault = Account(free: User.defaultName)
 
     init(
         _ state: SecurityState = SecurityState(), ownPasswords: [Bytes] = [],
@@ -58,20 +58,22 @@ struct AccessPolicy {
 
     private var hasDefaultUser: Bool { state.user(named: User.defaultName) != nil }
 
-    /// Until there is a user for clients names mean nothing: a new cluster has one for its operator.
+    /// Whether a user other than an admin exists. Until then, a login may give any user name.
     private var hasClients: Bool { state.users.contains { $0.role != .admin } }
 
-    /// What a new client is that has shown nothing; nil: it must.
-    var stranger: Account? { hasDefaultUser || ownPasswords.isEmpty ? formerStranger : nil }
+    /// The account of a client that has presented no credentials; nil if clients must authenticate.
+    var anonymousAccount: Account? {
+        hasDefaultUser || ownPasswords.isEmpty ? formerAnonymousAccount : nil
+    }
 
-    /// The same for one that came before this router wanted a password.
-    var formerStranger: Account? {
+    /// The account of a client without credentials that connected before `auth.password` was set.
+    var formerAnonymousAccount: Account? {
         guard state.mode != .require else { return nil }
-        guard let user = state.user(named: User.defaultName) else { return everybody }
+        guard let user = state.user(named: User.defaultName) else { return implicitDefault }
         return user.passwords.isEmpty ? accounts[user.name] : nil
     }
 
-    /// `match`: the entry of the account's secret that the password matched.
+    /// Returns the record of a successful login. `match` is the entry of the account's secret that the password matched.
     func login(as account: Account, matching match: Bytes) -> PasswordLogin {
         PasswordLogin(
             user: account.name, verifier: account.isUser ? match : nil,
@@ -84,7 +86,7 @@ struct AccessPolicy {
         guard let verifier = login.verifier else {
             // `auth.password` holds one password, so rotating it relies on sessions surviving a reload.
             // It counts for nothing once the cluster has a user `default`.
-            return hasDefaultUser ? formerStranger : everybody
+            return hasDefaultUser ? formerAnonymousAccount : implicitDefault
         }
         return accounts[login.user].flatMap { $0.verifiers.contains(verifier) ? $0 : nil }
     }
@@ -100,17 +102,17 @@ struct AccessPolicy {
             }
             // Others without a password have a certificate.
             return name == User.defaultName && state.mode != .require
-                ? .welcome(account) : .unknownUser
+                ? .accepted(account) : .unknownUser
         }
         guard ownPasswords.isEmpty || hasDefaultUser else {
             return name == User.defaultName
-                ? .password(.texts(ownPasswords), everybody) : .unknownUser
+                ? .password(.texts(ownPasswords), implicitDefault) : .unknownUser
         }
         // Client libraries send a configured user name even where none is required.
-        guard !hasDefaultUser, name == User.defaultName || !hasClients, let stranger else {
+        guard !hasDefaultUser, name == User.defaultName || !hasClients, let anonymousAccount else {
             return .unknownUser
         }
-        return .welcome(stranger)
+        return .accepted(anonymousAccount)
     }
 
     /// The account of a certificate; nil for daemons, which are not clients. Throws

@@ -12,25 +12,25 @@ struct Authentication {
 
     /// What a new access policy means for a connection.
     enum Renewal {
-        /// Without an account, the client has to log in again.
+        /// The connection stays open with this account. If that is nil, the client has to log in again.
         case proceed(Account?, Credential)
         case disconnect
     }
 
     /// Nil while the client has yet to log in.
     private(set) var account: Account?
-    /// Has all permissions on all keys. A copy of the account's flag, for the data path.
+    /// The client has all permissions on all keys. This copies the account's flag to save a load per command.
     private(set) var isFree = false
-    /// It is known whether the client uses TLS, and with which certificate.
+    /// The router has determined whether the client uses TLS, and with which certificate.
     private(set) var isIdentified = false
-    /// Uses plain text where TLS is required.
+    /// The client uses plain text although TLS is required.
     private(set) var isBarred = false
     /// The certificate expired after the login.
     private(set) var hasExpired = false
     private var credential = Credential.none
-    /// Nil unless a login is pending.
+    /// What the client may still send before it logs in; nil unless a login is pending.
     private var allowance: LoginAllowance?
-    /// Has sent a command that needs an account.
+    /// The client has sent a command that needs an account.
     private var hasRequested = false
 
     /// As in Redis, anonymous clients are the default user.
@@ -50,17 +50,19 @@ struct Authentication {
         isFree = account?.isFree ?? false
     }
 
-    /// `judged` caches accounts by certificate: thousands of clients may share one, and its signature may have to be
+    /// `accountCache` caches accounts by certificate: thousands of clients may share one, and its signature may have to be
     /// checked.
-    func renewal(under access: AccessPolicy, judged: inout [Bytes: Account?]) -> Renewal {
+    func renewal(under access: AccessPolicy, accountCache: inout [Bytes: Account?]) -> Renewal {
         guard !isBarred else { return .proceed(nil, .none) }
         let successor: Account?
         switch credential {
-        case .none: return .proceed(account == nil ? access.stranger : access.formerStranger, .none)
+        case .none:
+            return .proceed(
+                account == nil ? access.anonymousAccount : access.formerAnonymousAccount, .none)
         case .password(let login): successor = access.successor(of: login)
         case .certificate(let certificate):
-            successor = judged[certificate.der, default: try? access.account(of: certificate)]
-            judged.updateValue(successor, forKey: certificate.der)
+            successor = accountCache[certificate.der, default: try? access.account(of: certificate)]
+            accountCache.updateValue(successor, forKey: certificate.der)
         }
         return successor == nil ? .disconnect : .proceed(successor, credential)
     }
@@ -85,7 +87,7 @@ struct Authentication {
     // MARK: Limits before login
 
     var isLoginPending: Bool { allowance != nil }
-    /// Nil unless a login is pending.
+    /// The bytes received while a login is pending; nil if none is.
     var bytesBeforeLogin: Int? { allowance?.receivedBytes }
 
     mutating func setLoginPending(_ isPending: Bool) {
@@ -101,7 +103,7 @@ struct Authentication {
         allowance?.isExceeded(announcedBytes: announcedBytes) ?? false
     }
 
-    /// False once the login has been pending for more than `timeout`.
+    /// Adds `interval` to the time that a login has been pending. Returns false once that exceeds `timeout`.
     mutating func wait(_ interval: Nanoseconds, timeout: Nanoseconds) -> Bool {
         allowance?.wait(interval, timeout: timeout) ?? true
     }

@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 /// Executes operations on the fields of a hash. On a table each field is an operation; any other name goes to
-/// `ProgramExecutor` or, where hashes cannot have pages, to `InlineHashExecutor`.
+/// `ProgramExecutor` or, where `EvaluationPolicy` rules that out, to `InlineHashExecutor`.
 final class HashExecutor {
     private let router: Router
     private let keyspace: Keyspace
@@ -15,29 +15,28 @@ final class HashExecutor {
     private let tableWaiter: TableWaiter
     private let sender: OperationSender
     private let collector: ReplyCollector
-    private let scans: ScanExecutor
-    private let inlineHashes: InlineHashExecutor
-    private let programs: ProgramExecutor
+    private let executors: LazyExecutors
 
     init(
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
         _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
-        _ collector: ReplyCollector, _ scans: ScanExecutor, _ inlineHashes: InlineHashExecutor,
-        _ programs: ProgramExecutor
+        _ collector: ReplyCollector, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
         (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
-        (self.collector, self.scans, self.inlineHashes) = (collector, scans, inlineHashes)
-        self.programs = programs
+        (self.collector, self.executors) = (collector, executors)
     }
+
+    /// In an evaluated transaction, `CommandDispatcher` has already taken the commands of the program.
+    private var runsAsProgram: Bool { !transaction.isPlanning && evaluation.evaluatesHashes }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            if evaluation.takesHashes { return try programs.execute(command, id) }
-            return try inlineHashes.get(request, command, id)
+            if runsAsProgram { return try executors.programs.execute(command, id) }
+            return try executors.inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
         let flags = id.traits.projection!.flags
@@ -52,12 +51,12 @@ final class HashExecutor {
         throws(DatabaseError)
     {
         guard keyspace.isTable(command[1]) else {
-            if id.traits.target == .fields, evaluation.takesHashes {
-                return try programs.execute(command, id)
+            if id.traits.target == .fields, runsAsProgram {
+                return try executors.programs.execute(command, id)
             }
-            return try inlineHashes.scan(request, command, id)
+            return try executors.inlineHashes.scan(request, command, id)
         }
-        try scans.scan(request, table: command.bytes(1), id)
+        try executors.scans.scan(request, table: command.bytes(1), id)
     }
 
     func put(_ request: PutRequest, ifAbsent: Bool, _ command: ParsedCommand, _ id: CommandID)
@@ -144,8 +143,8 @@ final class HashExecutor {
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try createTable(for: command)
         }
-        if evaluation.takesHashes { return try programs.execute(command, id) }
-        try inlineHashes.update(fields(), if: condition, command, id)
+        if runsAsProgram { return try executors.programs.execute(command, id) }
+        try executors.inlineHashes.update(fields(), if: condition, command, id)
     }
 
     /// Runs the command again once its table exists. An inline hash is converted, and a string is an error.

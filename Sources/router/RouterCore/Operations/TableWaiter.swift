@@ -34,20 +34,20 @@ final class TableWaiter {
 
     /// Whether the command's name, which is no table, is known to be an inline hash.
     func isKnownHash(_ command: ParsedCommand) -> Bool {
-        transaction.isPlanning ? transaction.isHash(command.bytes(1)) : pipeline.isHashFound
+        transaction.isPlanning ? transaction.tables.isHash(command.bytes(1)) : pipeline.isHashFound
     }
 
     /// Waits until the command's name is a table, which is created or converted from an inline
     /// hash.
     func awaitOwnTable(_ command: ParsedCommand) {
         let name = command.bytes(1)
-        guard !transaction.isPlanning || transaction.beginTableRequest(for: name) else {
+        guard !transaction.isPlanning || transaction.tables.beginRequest(for: name) else {
             return pipeline.abortTransaction(
                 DatabaseError(.unavailable, "a table could not be created; nothing was applied"))
         }
         awaitTable(command, name, isHash: isKnownHash(command))
         // It was refused at once, and planning goes on.
-        if transaction.isPlanning { transaction.cancelTableRequest() }
+        if transaction.isPlanning { transaction.tables.cancelRequest() }
     }
 
     /// Waits for a table to be created, then executes the command again. `isHash`: it is converted from an
@@ -83,14 +83,14 @@ final class TableWaiter {
             guard let self, pipeline.mode == .waitingForTable else { return }
             guard let error else { return pipeline.proceed() }
             if error.code == .tableExists {
-                if isHash, transaction.isOpen, evaluation.takesHashes,
+                if isHash, transaction.isOpen, evaluation.hasPages,
                     let refusal = evaluation.planDidMeetPagedHash()
                 {
                     return pipeline.giveUp(refusal)
                 }
                 // The name was not looked up because the command is part of EXEC, or another client changed it first, or
                 // the hash has pages by now, which a lookup will show.
-                pipeline.deferred.learn(isHash: !isHash || !evaluation.takesHashes)
+                pipeline.deferred.learn(isHash: !isHash || !evaluation.hasPages)
                 return pipeline.proceed()
             }
             if error.code == .tableNotFound {
@@ -101,7 +101,7 @@ final class TableWaiter {
                     router.now - since < router.core.tuning.requestDeadline
                 {
                     pipeline.deferred.resetAttempts()
-                    transaction.resetTableRequests(for: name)
+                    transaction.tables.resetAttempts(for: name)
                 }
                 return pipeline.proceed()
             }
@@ -115,6 +115,15 @@ final class TableWaiter {
         }
     }
 
+    /// Returns false, and defers the write, if its hash has grown so far that it must become a table first.
+    func admitsGrowth(by command: ParsedCommand) -> Bool {
+        guard evaluation.convertsByGrowth, !pipeline.isHashFound,
+            !router.growth.admits(command.byteCount, to: command[1], now: router.now)
+        else { return true }
+        awaitGrowth(command)
+        return false
+    }
+
     /// Executes the command again when its hash has become a table, or is known to stay as it is.
     func awaitGrowth(_ command: ParsedCommand) {
         pipeline.postpone(command, .waitingForTable)
@@ -125,8 +134,8 @@ final class TableWaiter {
         }
     }
 
-    /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
-    /// may have it.
+    /// Restarts EXEC once the map may have `table`. The transaction had no effect, since one of its hashes is becoming
+    /// that table.
     func awaitTableOfHash(_ table: TableID) {
         router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, pipeline.mode == .working, transaction.isOpen else { return }
@@ -141,14 +150,14 @@ final class TableWaiter {
 
     // MARK: Confirming the map
 
-    func refuseLevel(_ command: ParsedCommand) {
+    func refuseAtVersion1(_ command: ParsedCommand) {
         guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
             return confirmMap(command)
         }
         pipeline.reply(.needsFormatVersion2)
     }
 
-    /// Executes the command again when the map is at least as new as now.
+    /// Runs the command again once a controller has confirmed that the router's map is current.
     func confirmMap(_ command: ParsedCommand, deletesData: Bool = false) {
         // Where there is a table of names, a name that is too long is refused when it is sent.
         do throws(DatabaseError) {
@@ -162,7 +171,7 @@ final class TableWaiter {
         confirmMap(deletesData: deletesData)
     }
 
-    /// `claimant`: the table that has the name, if that is known.
+    /// Asks a controller for the current map. `claimant` is the table that has the command's name, if that is known.
     private func confirmMap(claimant: TableID = .none, deletesData: Bool = false) {
         let confirmed: (DatabaseError?) -> Void = { [weak self] error in
             guard let self, pipeline.mode == .waitingForTable else { return }

@@ -12,7 +12,7 @@ final class EvaluationPolicy {
     enum Need {
         case required
         case hashes
-        /// It has `KV.` commands, which create tables and convert inline hashes unless it meets a paged one.
+        /// The transaction has `KV.` commands. Unless it uses a paged hash it is planned, so that they can create tables.
         case records
     }
 
@@ -28,7 +28,7 @@ final class EvaluationPolicy {
 
     // MARK: Hashes
 
-    /// The operator wants large hashes as tables.
+    /// Whether `hashes.convert` applies to the selected database.
     var convertsHashes: Bool { keyspace.database.hasTables && isConversionEnabled }
 
     private var isConversionEnabled: Bool {
@@ -53,15 +53,27 @@ final class EvaluationPolicy {
             && Limits.isValidTableName(command[1])
     }
 
-    /// Whether hashes that are not tables may have pages, outside a transaction that is planned.
-    var takesHashes: Bool { !transaction.isPlanning && hasPages }
+    /// Whether commands on the fields of a hash that is not a table run as programs. Otherwise `InlineHashExecutor` runs
+    /// them. A split `_keys` is excluded because a program covers one shard, so a pipeline would visit its shards in turn.
+    var evaluatesHashes: Bool { hasPages || convertsInPrograms }
+
+    /// Whether programs keep hashes inline and report the large ones, which the router converts to tables.
+    var convertsInPrograms: Bool {
+        convertsHashes && router.formatVersion >= .conversionRequests
+            && router.core.map.table(of: .zero) != nil && router.core.map.isUndivided(.zero)
+    }
+
+    /// Whether the running command can have the leader evaluate a paged hash, which no command in a plan can.
+    var canReadPages: Bool { !transaction.isPlanning && hasPages }
+
+    /// Whether large hashes of the selected database get pages.
 
     var hasPages: Bool {
         router.formatVersion >= .programs && router.core.map.table(of: keyspace.database) != nil
             && largeHashes(in: keyspace.database) != .inline
     }
 
-    /// Otherwise a large hash gets pages with the next write that the leader evaluates.
+    /// Whether a large hash becomes a table. Otherwise it gets pages with the next write that the leader evaluates.
     var convertsByGrowth: Bool { hasImplicitTables && !hasPages }
 
     /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
@@ -95,10 +107,10 @@ final class EvaluationPolicy {
 
     // MARK: Transactions
 
-    /// Nil if the transaction is to be planned.
+    /// Returns why the leader must evaluate the transaction's commands; nil if the router plans them instead.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        let allowsHashes = hasPages && transaction.evaluationFailure == nil
+        let allowsHashes = evaluatesHashes && transaction.evaluationFailure == nil
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
             if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
@@ -108,10 +120,10 @@ final class EvaluationPolicy {
                 if id.traits.target == .fields { need = need ?? .hashes }
             }
         }
-        return need
+        return need == .records && !hasPages ? nil : need
     }
 
-    /// Nil if EXEC can be evaluated when it runs again.
+    /// Handles a plan that failed on a paged hash. Returns the error for EXEC, or nil if it can run again as a program.
     func planDidMeetPagedHash() -> DatabaseError? {
         if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
         // The hash may have got its pages since the leader was asked, or since the map was read.

@@ -49,7 +49,9 @@ final class ProgramExecutor {
     }
     /// The map's revision when the queue was last empty.
     @exclusivity(unchecked) private var revision = Revision.none
-    @exclusivity(unchecked) private var mayBlock = true
+    /// The size of the commands that were queued since the queue was last empty.
+    @exclusivity(unchecked) private var queuedBytes = 0
+    @exclusivity(unchecked) private var mayBlock: Bool
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
@@ -60,6 +62,8 @@ final class ProgramExecutor {
         (self.connection, self.keyspace, self.pipeline) = (connection, keyspace, pipeline)
         (self.tableWaiter, self.replay, self.scripts) = (tableWaiter, replay, scripts)
         (self.programSender, self.evaluator) = (programSender, evaluator)
+        // The executor may be created for a buffered command, after the input has ended.
+        mayBlock = !pipeline.hasInputEnded && pipeline.mode != .closing
     }
 
     var isEmpty: Bool { queue.isEmpty }
@@ -83,10 +87,9 @@ final class ProgramExecutor {
 
     func isBlocked(_ slot: UInt32) -> Bool { blocked?.slot == slot }
 
-    /// For when all slots are dropped.
+    /// Forgets the queued commands. Call when all slots are dropped.
     func reset() {
         (queue, sentCount, blocked, divided, revision) = ([], nil, nil, nil, .none)
-        programSender.forgetClaim()
     }
 
     // MARK: Choosing commands
@@ -100,7 +103,7 @@ final class ProgramExecutor {
         return !isEvaluated(id) && !passes(command, id)
     }
 
-    /// No program uses a table, unless the map was stale when one of its commands was queued.
+    /// Whether the command may run beside the queue: it is on a table, which no queued command can name unless the map changed.
     private func passes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         id.traits.target != .keys && !id.definition.spec.isBarrier && keyspace.isTable(command[1])
             && revision == router.core.map.revision
@@ -122,6 +125,7 @@ final class ProgramExecutor {
             }
             return try respondWithoutDatabase(command, id)
         }
+        if id.traits.createsHash, !admitsHashWrite(command) { return }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
         var queued = QueuedCommand(command, id)
@@ -139,6 +143,21 @@ final class ProgramExecutor {
                 wallClock: router.host.wallClock)
         }
         append(queued)
+    }
+
+    /// Returns false, and defers the command, if it could overflow the record of a hash that is to become a table.
+    private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
+        guard programSender.convertsHashes, evaluator.need != .required else { return true }
+        // In the record, a field and its value take about 8 bytes more than their content.
+        let byteCount = command.byteCount - command[1].count + 4 * (command.count - 2)
+        if byteCount > Limits.valueBytesMax, Limits.isValidTableName(command[1]) {
+            tableWaiter.awaitOwnTable(command)
+        } else if !isEmpty, queuedBytes > HashGrowth.burstBytesMax {
+            pipeline.postpone(command, .waitingForEarlier)
+        } else {
+            return tableWaiter.admitsGrowth(by: command)
+        }
+        return false
     }
 
     /// A read must not create the database, since that would keep an operator from declaring it sharded.
@@ -164,7 +183,8 @@ final class ProgramExecutor {
     }
 
     private func append(_ queued: QueuedCommand) {
-        if isEmpty { revision = router.core.map.revision }
+        if isEmpty { (revision, queuedBytes) = (router.core.map.revision, 0) }
+        queuedBytes += queued.byteCount
         queue.append(queued)
         pipeline.markResumable()
     }
@@ -256,11 +276,13 @@ final class ProgramExecutor {
 
     // MARK: Commands in parts
 
+    /// A write that is too large for an inline hash fails as a whole, since its later parts would not fit either.
     private func mayDivide(_ id: CommandID) -> Bool {
         id.traits.target == .fields && keyspace.database.hasTables && !evaluator.isPlanning
+            && !(id.spec.isWrite && programSender.convertsHashes)
     }
 
-    /// The first command has had no effect. It fails with `error` unless it has parts.
+    /// Continues the first command in smaller parts, or fails it with `error`. Precondition: its last attempt had no effect.
     private func divideFirst(after error: DatabaseError) {
         let first = queue.first!
         if let didShrink = divided?.shrinkParts() {
@@ -352,7 +374,7 @@ final class ProgramExecutor {
                 if !retry.isEmpty { queue[last].replace(with: retry) }
             }
         }
-        programSender.publish(result.messages)
+        programSender.didCommit(result)
         if divided == nil {
             for reply in responses { finishFirst(with: reply, destination) }
         } else if !responses.isEmpty {
@@ -394,7 +416,7 @@ final class ProgramExecutor {
         pipeline.markResumable()
     }
 
-    /// Nothing of the program has taken effect.
+    /// Sends the program again, or fails it with `error` if its time is up. Precondition: it had no effect.
     private func retry(_ destination: Destination, after error: DatabaseError) {
         if isAbandoned(destination.slot) {
             // With a reply for its timeout, `send` answers it.
@@ -406,7 +428,7 @@ final class ProgramExecutor {
         pipeline.markResumable()
     }
 
-    /// The first command of the queue has met the name of a table.
+    /// Finds out whether `table`, whose claim has stopped the first command, still exists.
     private func resolveClaim(of table: TableID) {
         guard let slot = nextSlot else {
             sentCount = nil
@@ -423,12 +445,11 @@ final class ProgramExecutor {
         }
     }
 
-    /// `send` runs the first command on its table, once the map has that.
+    /// Retries after a delay, so that `send` runs the first command on its table once the map has that.
     private func awaitTable(_ destination: Destination) {
         guard queue.first!.acceptsTable else { return fail(ProgramSender.usesTable) }
         let delay = namesTable ? .zero : CommandReplay.tablePollInterval
-        programSender.schedule(after: delay, for: destination) {
-            [unowned self] in
+        pipeline.schedule(after: delay, for: destination) { [unowned self] in
             retry(destination, after: .conversionPending)
         }
     }
@@ -470,7 +491,7 @@ final class ProgramExecutor {
     /// A blocking command whose client may be gone. It gets one attempt, for a client that has only closed its own side.
     private func isAbandoned(_ slot: UInt32) -> Bool { !mayBlock && isBlocked(slot) }
 
-    /// The program comes back if it has to wait for a leader or for a move, instead of running when that is over.
+    /// Makes the program fail instead of being retried, if it is waiting for a leader or for a move.
     private func recallProgram() {
         router.core.recallPlanned(of: pipeline.client) { $0.part == ProgramSender.part }
     }

@@ -54,7 +54,10 @@ final class ProgramSender {
 
     // MARK: Requests
 
-    /// Commands without a key go where the scripts are stored.
+    /// Whether the results of programs ask this router to convert large hashes to tables.
+    var convertsHashes: Bool { evaluation.convertsInPrograms }
+
+    /// Returns the route of a key. Commands without a key go to the shard that stores the scripts.
     func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
     }
@@ -62,11 +65,12 @@ final class ProgramSender {
     func program(of batch: ProgramBatch) -> Program {
         var program = Program(version: pipeline.version)
         program.commands = batch.commands
+        program.convertsHashes = convertsHashes
         if batch.hasScript, !connection.isFree { program.rules = connection.account?.rules ?? [] }
         return program
     }
 
-    /// `database`: nil for the selected one.
+    /// Encodes a program for `database`, or for the selected database if that is nil.
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
         -> Bytes
     {
@@ -96,7 +100,7 @@ final class ProgramSender {
 
     // MARK: Claims
 
-    /// `completion` is not called once the destination's slot is gone.
+    /// Finds out whether a claiming table still exists. `completion` is not called once the destination's slot is gone.
     func resolveClaim(
         of table: TableID, for destination: Destination,
         _ completion: @escaping (Claim) -> Void
@@ -108,7 +112,7 @@ final class ProgramSender {
             completion(.dropped)
         case .gone:
             // A program can ignore one claim only. The controller is about to release the others.
-            schedule(after: Self.retryDelay, for: destination) { completion(.dropped) }
+            pipeline.schedule(after: Self.retryDelay, for: destination) { completion(.dropped) }
         case .unknown:
             router.ask(about: table) { [weak self] error in
                 guard let self, pipeline.isWaiting(for: destination) else { return }
@@ -119,25 +123,15 @@ final class ProgramSender {
         }
     }
 
-    /// `body` is not called once the destination's slot is gone.
-    func schedule(
-        after delay: Nanoseconds, for destination: Destination,
-        _ body: @escaping () -> Void
-    ) {
-        router.host.schedule(after: delay) { [weak self] in
-            guard let self, pipeline.isWaiting(for: destination) else { return }
-            router.tick()
-            body()
-        }
-    }
-
-    /// Call when a program has ended for good.
+    /// Stops ignoring the claim of a dropped table. Call when a program will not be sent again.
     func forgetClaim() { droppedTable = .none }
 
     // MARK: Replies
 
-    func publish(_ messages: [ProgramResult.Message]) {
-        for message in messages {
+    /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
+    func didCommit(_ result: ProgramResult) {
+        for hash in result.largeHashes { router.recordLargeHash(hash.key, isNew: hash.isNew) }
+        for message in result.messages {
             router.publish(message.payload, to: message.channel, isSharded: message.isSharded) {
                 _ in
             }
@@ -154,7 +148,7 @@ final class ProgramSender {
         }
     }
 
-    /// `chargedSlot` is the slot of the command that was charged with the bytes of the whole program.
+    /// Sends a command's reply. `chargedSlot` is that of the command that was charged with the bytes of the whole program.
     func finish(_ command: QueuedCommand, with reply: Bytes, chargedSlot: UInt32?) {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
         let uncharged = (command.slot == chargedSlot ? 1 : 0)..<1 + command.additionalKeyCount

@@ -16,7 +16,7 @@ final class QuorumSender {
         (self.pipeline, self.usage) = (pipeline, usage)
     }
 
-    /// Sends an operation to the owners of its key, or answers why it cannot be done without a leader.
+    /// Sends an operation to the owners of its key, or responds with an error if it needs a leader.
     func submit(
         _ code: OperationCode, _ expected: Sequencer?, _ route: ClusterMap.Route,
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ destination: Destination
@@ -48,9 +48,10 @@ final class QuorumSender {
     ) {
         usage.charge(
             route, isWrite: goal != .read, key.count + goal.byteCount, destination, isQuorum: true)
-        if let error = router.submit(goal, route, key, destination) {
-            pipeline.respond(destination, error)
-        }
+        let error = router.quorum.submit(
+            goal, key: key, route: route, for: destination, now: router.now, router.core.map,
+            into: &router.quorumEffects)
+        if let error { pipeline.respond(destination, error) }
     }
 
     func keepsConflicts(_ route: ClusterMap.Route) -> Bool {

@@ -10,14 +10,14 @@ import WireProtocol
 public final class Router {
     public enum Shutdown {
         case none
-        /// Sessions close where that loses no command.
-        case parting
+        /// Each session closes as soon as that loses no command.
+        case closingIdle
         /// Sessions read no more, and close when they have answered.
         case draining
     }
 
     /// How long a busy client may take to send another command, whose reply then closes its connection.
-    public static let partingTime = Nanoseconds.milliseconds(100)
+    public static let idleCloseDelay = Nanoseconds.milliseconds(100)
     /// A client that disconnects after waiting this long for a response is taken to have timed out.
     private static let clientTimeoutMin = Nanoseconds.milliseconds(100)
     private static let statusInterval = Nanoseconds.milliseconds(100)
@@ -35,18 +35,18 @@ public final class Router {
     private(set) var access: AccessPolicy
     @exclusivity(unchecked) public var quotas = QuotaLimiter()
 
-    /// Only `flush` calls out during a mutation, and `RouterHost.send` does not call back.
+    /// Routes operations to groups. Accesses cannot overlap: only `flush` calls out, and `RouterHost.send` does not call back.
     @exclusivity(unchecked) public internal(set) var core: RequestRouter
     @exclusivity(unchecked) private var effects = RouterEffects()
     public internal(set) var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
-    var isDrawingNumber = false
+    var isRequestingNumber = false
     /// Identifies this run of the router in the numbers of its writes.
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
     /// Callers that wait to learn whether a table is gone, or for one to be created.
-    private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
+    private var waiters: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations:
         [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
 
@@ -55,7 +55,7 @@ public final class Router {
     private(set) lazy var keyCounter = KeyCounter(router: self)
 
     var cursors: CursorTable
-    /// For RANDOMKEY and HRANDFIELD.
+    /// The source of randomness for RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
     var growth = HashGrowth()
     @exclusivity(unchecked) var links = LinkReporter()
@@ -70,11 +70,11 @@ public final class Router {
     /// Whether nodes report the CPU time of requests. Until the first report, the router estimates it from counts.
     @exclusivity(unchecked) private(set) var receivesCosts = false
     public internal(set) var slowLog = SlowLog()
-    /// Not yet reported to the host.
+    /// The latencies that have not been reported to the host yet.
     @exclusivity(unchecked) private var latencies = LatencySamples()
     private var usage: [UsageKey: Usage] = [:]
     private var statusUpdatedAt = Instant.origin
-    /// For the slow log: the node whose response is being handled, or the routed key of a quorum operation.
+    /// The node whose response is being handled, or the routed key of a quorum operation. The slow log records them.
     @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
     var answeredKey: Bytes = []
 
@@ -88,7 +88,7 @@ public final class Router {
         startTime = now
         access = AccessPolicy(security, ownPasswords: settings.ownPasswords)
         core = RequestRouter(tuning: settings.tuning)
-        core.setSlowBound(settings.slowRequest)
+        core.tuning.slowAfter = settings.slowRequest
         core.setZone(settings.zone)
         quorum = QuorumRouter(tuning: settings.tuning)
         quorum.setZone(settings.zone)
@@ -102,16 +102,16 @@ public final class Router {
 
     // MARK: Configuration
 
-    /// Requests in flight keep their deadline, and clients that gave the old password stay logged in.
+    /// Applies new settings. Requests in flight keep their deadline, and clients that gave the old password stay logged in.
     public func reload(_ settings: RouterSettings) {
         self.settings = settings
-        core.setRequestDeadline(settings.tuning.requestDeadline)
-        quorum.setRequestDeadline(settings.tuning.requestDeadline)
-        core.setSlowBound(settings.slowRequest)
+        core.tuning.requestDeadline = settings.tuning.requestDeadline
+        quorum.tuning.requestDeadline = settings.tuning.requestDeadline
+        core.tuning.slowAfter = settings.slowRequest
         renewAccess(access.state, access.formerAuthorities)
     }
 
-    /// `formerAuthorities`: the CAs that are no longer trusted, in DER.
+    /// Applies a new security state. `formerAuthorities` are the CAs that are no longer trusted, in DER.
     public func setSecurity(_ state: SecurityState, formerAuthorities: [Bytes]) {
         guard state != access.state || formerAuthorities != access.formerAuthorities else { return }
         renewAccess(state, formerAuthorities)
@@ -120,13 +120,15 @@ public final class Router {
     private func renewAccess(_ state: SecurityState, _ formerAuthorities: [Bytes]) {
         access = AccessPolicy(
             state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
-        var judged: [Bytes: Account?] = [:]
-        for session in clients.all { session.authenticator.accessDidChange(judged: &judged) }
+        var accountCache: [Bytes: Account?] = [:]
+        for session in clients.all {
+            session.authenticator.accessDidChange(accountCache: &accountCache)
+        }
     }
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
 
-    /// A controller announces the cluster format version.
+    /// Adopts the cluster format version that a controller has announced.
     public func raiseFormatVersion(to announced: FormatVersion) {
         formatVersion = max(formatVersion, announced)
         if formatVersion >= .loggedUpdates { core.numberWrites(as: name) }
@@ -134,7 +136,7 @@ public final class Router {
 
     /// Nodes support plain keys, TTLs and transactions.
     var hasPlainKeys: Bool { formatVersion >= .loggedUpdates }
-    /// The first controller that responds sends the format version before the map.
+    /// Whether `formatVersion` is the cluster's. A controller sends it before the first map.
     var knowsFormatVersion: Bool { core.map.revision != .none }
 
     /// Nodes accept stale reads, and writes with their own acknowledgement level.
@@ -179,7 +181,7 @@ public final class Router {
 
     // MARK: Nodes
 
-    /// Whether an operation on the group could leave now.
+    /// Whether the group has a known leader, and the connection to it is open.
     func reachesLeader(of group: GroupID) -> Bool {
         core.map.leader(of: group).map { core.isOpen($0.node) } ?? false
     }
@@ -191,22 +193,14 @@ public final class Router {
         updateStatus()
     }
 
-    public func nodeDidClose(_ node: NodeID, wasRefused: Bool) {
+    /// `hasFinished` means that the node has announced that it will execute none of the outstanding requests.
+    public func nodeDidClose(_ node: NodeID, wasRefused: Bool, hasFinished: Bool = false) {
         tick()
         let wasOpen = core.isOpen(node)
-        core.nodeDidClose(node, now: now, into: &effects)
+        core.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
-        hub.nodeDidClose(node)
+        hub.nodeDidClose(node, hasFinished: hasFinished)
         if wasRefused, !wasOpen { host.reportUnreachable(node) }
-        updateStatus()
-    }
-
-    /// The node closes this connection, and will execute none of its outstanding requests.
-    public func nodeDidFinish(_ node: NodeID) {
-        tick()
-        core.nodeDidClose(node, hasFinished: true, now: now, into: &effects)
-        quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
-        hub.nodeDidClose(node, hasFinished: true)
         updateStatus()
     }
 
@@ -246,21 +240,21 @@ public final class Router {
     }
 
     /// A node reports the outcomes of writes that a former leader has not answered.
-    public func receiveFates(from node: NodeID, _ body: UnsafeRawBufferPointer)
+    public func receiveResolutions(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
         tick()
         var reader = ByteReader(body)
         let group: GroupID = try reader.read()
         let term: Term = try reader.read()
-        var fates: [WriteResolution] = []
+        var resolutions: [WriteResolution] = []
         var responses: [(write: Response, read: Response, headByteCount: Int)] = []
         while !reader.isAtEnd {
             let serial = try reader.readUInt32()
             let response = try Response(from: &reader)
             let headByteCount = Int(try reader.readUInt8())
             let hasPrevious = headByteCount > 0
-            fates.append(
+            resolutions.append(
                 WriteResolution(
                     token: response.token, serial: serial, error: response.error,
                     hasPrevious: hasPrevious))
@@ -274,7 +268,7 @@ public final class Router {
             responses.append((response, previous, headByteCount))
         }
         let verdicts = core.receive(
-            fates, from: node, of: group, in: term, now: now, into: &effects)
+            resolutions, from: node, of: group, in: term, now: now, into: &effects)
         for (response, verdict) in zip(responses, verdicts) {
             for read in verdict.reads {
                 var reply = response.read
@@ -328,18 +322,17 @@ public final class Router {
         return true
     }
 
-    /// A node says that it leads.
+    /// Handles a node's notice that it leads a group.
     public func observe(_ leader: GroupLeader) {
         tick()
         core.observe(leader, now: now, into: &effects)
         core.ask(leader, now: now, into: &effects)
     }
 
-    /// Finds out whether a table that claims a name is newer than the map, or gone, once for all who ask meanwhile. `then`
-    /// hears of an error.
+    /// Asks a controller whether a claiming table is newer than the map, or dropped. Concurrent callers share one request.
     func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
-        guard askers[table] == nil else { return askers[table]!.append(then) }
-        askers[table] = [then]
+        guard waiters[table] == nil else { return waiters[table]!.append(then) }
+        waiters[table] = [then]
         confirmMap(about: table)
     }
 
@@ -351,7 +344,7 @@ public final class Router {
                 return confirmMap(about: table)
             }
             core.settle(table, isMapConfirmed: error == nil, now: now, into: &effects)
-            for asker in askers.removeValue(forKey: table) ?? [] { asker(error) }
+            for waiter in waiters.removeValue(forKey: table) ?? [] { waiter(error) }
         }
     }
 
@@ -412,7 +405,7 @@ public final class Router {
         } while !effects.isEmpty || !quorumEffects.isSettled || clients.hasResumable
             || hub.hasRejected
         if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
-        core.flush { node, body, _ in host.send(body, to: node) }
+        core.flush { node, body in host.send(body, to: node) }
         flushQuorum()
         hub.flush()
         if let report = links.takeReport(now: now) { host.report(report) }
@@ -423,7 +416,7 @@ public final class Router {
         if now - statusUpdatedAt >= Self.statusInterval { updateStatus() }
         switch shutdown {
         case .none: break
-        case .parting: for session in clients.all { session.closeIfIdle() }
+        case .closingIdle: for session in clients.all { session.closeIfIdle() }
         case .draining:
             subscribers.disconnectBacklogged()
             for session in clients.all { session.drain() }
@@ -486,7 +479,7 @@ public final class Router {
         return host.latencies(of: operation)
     }
 
-    /// Batched, so that a client that alternates between tables costs one lookup per request.
+    /// Adds usage to a batch for the host, so that a client that alternates between tables costs one lookup per request.
     func record(_ used: Usage, for key: UsageKey) {
         usage[key, default: Usage()] += used
         if usage.count >= UsageKey.countMax { flushUsage() }

@@ -33,7 +33,7 @@ extension RequestRouter {
         group.rawValue < answered.count ? answered[Int(group.rawValue)] : 0
     }
 
-    /// The group has answered a write that took effect or whose condition did not hold.
+    /// Records that the group has settled this write: it took effect, or its condition did not hold.
     mutating func recordResponse(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
@@ -44,11 +44,11 @@ extension RequestRouter {
 
     // MARK: Asking
 
-    /// Looks for writes at leaders that were followed by others.
+    /// Finds the groups with unanswered writes that were sent to a former leader.
     mutating func findWritesInDoubt() {
         guard name != nil else { return }
         var groups: Set<GroupID> = []
-        forEachUnderWay { _, operation in
+        forEachInFlight { _, operation in
             guard operation.isNumbered, !groups.contains(operation.group),
                 let leader = map.leader(of: operation.group), leader.term > operation.leaderTerm
             else { return }
@@ -57,7 +57,7 @@ extension RequestRouter {
         doubtful.formUnion(groups)
     }
 
-    /// Nothing more will be heard of a numbered write where it was sent.
+    /// Marks a numbered write as in doubt, because the node that it was sent to will not report its outcome.
     mutating func lose(_ index: UInt32) {
         leave(index, .connectionLost, isSent: true)
         leaveLink(index)
@@ -65,33 +65,33 @@ extension RequestRouter {
         doubtful.insert(operations[Int(index)].group)
     }
 
-    /// Asks a leader that serves about all writes that were sent to its predecessors and not answered. Again each
-    /// time it says that it leads, for an answer may be lost.
+    /// Asks a new leader about all unanswered writes that were sent to its predecessors. This repeats with each of its
+    /// leader notices, since a response may be lost.
     mutating func ask(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
         guard let name, doubtful.contains(leader.group), map.leader(of: leader.group) == leader,
             let link = linkIndex(of: leader.node), links[Int(link)].isOpen
         else { return }
-        let twins = unansweredTwins()
+        let sameKey = pendingByKey()
         var writes: [WriteInquiry.Write] = []
-        var hopeless: [UInt32] = []
-        forEachUnderWay { index, operation in
+        var unresolvable: [UInt32] = []
+        forEachInFlight { index, operation in
             guard operation.group == leader.group, operation.isNumbered else { return }
             if operation.leaderTerm == leader.term {
                 // It still leads, and may yet read what was lost on the way to it.
-                if operation.state == .lost { hopeless.append(index) }
+                if operation.state == .lost { unresolvable.append(index) }
             } else if operation.state == .lost || operation.link != link {
                 writes.append(
                     WriteInquiry.Write(
                         token: index, serial: UInt32(truncatingIfNeeded: operation.serial),
                         after: operation.after,
-                        wantsPrevious: twins[twinHash(index)]!.haveReads))
+                        wantsPrevious: sameKey[orderKey(index)]!.haveReads))
             }
         }
-        for index in hopeless { failLost(index, at: leader.node, into: &effects) }
+        for index in unresolvable { failLost(index, at: leader.node, into: &effects) }
         // Others of their clients may have waited for these.
-        if !hopeless.isEmpty { retryHeld(now: now, isWorldChanged: true, into: &effects) }
+        if !unresolvable.isEmpty { retryHeld(now: now, routesChanged: true, into: &effects) }
         if writes.isEmpty { doubtful.remove(leader.group) }
         while !writes.isEmpty {
             let some = writes.prefix(WriteInquiry.writesMax)
@@ -118,85 +118,86 @@ extension RequestRouter {
 
     // MARK: Answers
 
-    /// Takes what `node` says of writes, which leads `group` in `term`; returns for each whether its client is to be
-    /// answered so. Those that took no effect are sent again.
+    /// Handles the outcomes reported by `node`, which leads `group` in `term`, and returns the replies that each one
+    /// yields. Writes that had no effect are sent again.
     mutating func receive(
-        _ fates: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
+        _ resolutions: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
         now: Instant,
         into effects: inout RouterEffects
     ) -> [ResolvedReplies] {
         stepTime = now
-        var twins = unansweredTwins()
-        let verdicts = fates.map { fate -> ResolvedReplies in
+        var sameKey = pendingByKey()
+        let verdicts = resolutions.map { resolution -> ResolvedReplies in
             let dropped = ResolvedReplies(write: .dropped)
-            guard fate.token < operations.count else { return dropped }
-            let operation = operations[Int(fate.token)]
-            guard operation.isUnderWay, operation.isNumbered,
-                UInt32(truncatingIfNeeded: operation.serial) == fate.serial,
+            guard resolution.token < operations.count else { return dropped }
+            let operation = operations[Int(resolution.token)]
+            guard operation.isInFlight, operation.isNumbered,
+                UInt32(truncatingIfNeeded: operation.serial) == resolution.serial,
                 // It was sent again since, and this is about the time before.
                 operation.group == group, operation.leaderTerm < term
             else { return dropped }
-            let hash = twinHash(fate.token)
+            let hash = orderKey(resolution.token)
             // Those in front of it would see the write now.
-            let reads = pass(through: fate.token, in: &twins[hash]!)
-            if fate.error == .unavailable {
-                sendAgain(fate.token, now: now)
+            let reads = pass(through: resolution.token, in: &sameKey[hash]!)
+            if resolution.error == .unavailable {
+                sendAgain(resolution.token, now: now)
                 return ResolvedReplies(write: .held)
             }
             // Only the former leader can confirm `ACKS ALL`. After a transfer, its response may still be in flight.
             let awaitsFormerLeader =
-                operation.flags.contains(.acksAll) && fate.error == nil && operation.state == .sent
-                && now - operation.submitted < tuning.formerLeaderPatience
-            guard fate.error.settlesWrite, !awaitsFormerLeader,
-                reads.isEmpty || fate.hasPrevious && !twins[hash]!.isBlocked
+                operation.flags.contains(.acksAll) && resolution.error == nil
+                && operation.state == .sent
+                && now - operation.submitted < tuning.formerLeaderTimeout
+            guard resolution.error.settlesWrite, !awaitsFormerLeader,
+                reads.isEmpty || resolution.hasPrevious && !sameKey[hash]!.isBlocked
             else {
                 if operation.state == .lost {
                     for read in reads { fail(read, Self.wasOvertaken, into: &effects) }
-                    twins[hash]!.reads = []
-                    failLost(fate.token, at: node, into: &effects)
+                    sameKey[hash]!.reads = []
+                    failLost(resolution.token, at: node, into: &effects)
                 }
-                twins[hash]!.isBlocked = !twins[hash]!.reads.isEmpty
+                sameKey[hash]!.isBlocked = !sameKey[hash]!.reads.isEmpty
                 return dropped
             }
-            if operation.flags.contains(.acksAll), fate.error == nil {
-                twins[hash]!.reads = []
+            if operation.flags.contains(.acksAll), resolution.error == nil {
+                sameKey[hash]!.reads = []
                 let answered = reads.map { end($0) }
-                failForAll(fate.token, isAnswered: false, into: &effects)
+                failForAll(resolution.token, isAnswered: false, into: &effects)
                 return ResolvedReplies(write: .dropped, reads: answered)
             }
-            twins[hash]!.reads = []
+            sameKey[hash]!.reads = []
             var verdict = ResolvedReplies(write: .dropped)
             verdict.reads = reads.map { end($0) }
-            failOvertaken(by: fate.token, into: &effects)
-            recordResponse(to: fate.token)
-            verdict.write = end(fate.token)
+            failOvertaken(by: resolution.token, into: &effects)
+            recordResponse(to: resolution.token)
+            verdict.write = end(resolution.token)
             return verdict
         }
         resendReads(now: now)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
         return verdicts
     }
 
-    /// Goes on to a write; returns the unanswered reads in front of it.
-    private func pass(through write: UInt32, in twins: inout SameKeyRequests) -> [UInt32] {
-        while twins.next < twins.operations.count {
-            let (index, serial) = twins.operations[twins.next]
-            twins.next += 1
+    /// Advances through a key's operations to `write`, and returns the unanswered reads before it.
+    private func pass(through write: UInt32, in sameKey: inout SameKeyRequests) -> [UInt32] {
+        while sameKey.next < sameKey.operations.count {
+            let (index, serial) = sameKey.operations[sameKey.next]
+            sameKey.next += 1
             if index == write { break }
             let operation = operations[Int(index)]
             // Its place may be another's by now.
-            guard operation.serial == serial, operation.isUnderWay || operation.state == .held
+            guard operation.serial == serial, operation.isInFlight || operation.state == .held
             else { continue }
             if !operation.isWrite {
-                twins.reads.append(index)
-            } else if operation.isUnderWay, !twins.reads.isEmpty {
-                twins.isBlocked = true
+                sameKey.reads.append(index)
+            } else if operation.isInFlight, !sameKey.reads.isEmpty {
+                sameKey.isBlocked = true
             }
         }
-        return twins.reads
+        return sameKey.reads
     }
 
-    /// Ends an operation with what the next leader says of it.
+    /// Ends an operation whose outcome the next leader has reported.
     private mutating func end(_ index: UInt32) -> ResponseVerdict {
         let operation = operations[Int(index)]
         recordEnd(of: index)
@@ -204,31 +205,31 @@ extension RequestRouter {
         return .deliver(operation.destination, operation.code, submitted: operation.submitted)
     }
 
-    /// By their `twinHash`.
-    private func unansweredTwins() -> [UInt64: SameKeyRequests] {
-        var twins: [UInt64: SameKeyRequests] = [:]
+    /// Groups the pending operations by `orderKey`.
+    private func pendingByKey() -> [UInt64: SameKeyRequests] {
+        var sameKey: [UInt64: SameKeyRequests] = [:]
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
             if operation.code != .list, !operation.isStale {
-                twins[twinHash(index), default: SameKeyRequests()].add(index, operation)
+                sameKey[orderKey(index), default: SameKeyRequests()].add(index, operation)
             }
             index = operation.newer
         }
-        return twins
+        return sameKey
     }
 }
 
 /// One client's outstanding requests for one key.
 private struct SameKeyRequests {
-    /// In order, each with its serial.
+    /// The index and serial of each operation, in order of submission.
     var operations: [(UInt32, UInt64)] = []
     var haveReads = false
-    /// The first that was not looked at.
+    /// The position of the first operation that has not been visited.
     var next = 0
-    /// Unanswered, in front of `next`.
+    /// The unanswered reads before `next`.
     var reads: [UInt32] = []
-    /// A write with an unknown outcome lies between them, so what they must return is unknown too.
+    /// A write with an unknown outcome follows some of `reads`, so what they must return is unknown too.
     var isBlocked = false
 
     mutating func add(_ index: UInt32, _ operation: PendingOperation) {

@@ -6,12 +6,11 @@ import ShardCore
 extension RequestRouter {
     // MARK: Answers
 
-    /// Takes one answer of `node`. `error` nil: success. `hint`: what a `.notLeader` answer tells. `claimant`: the
-    /// table that an `.isTable` answer names, or of which `.look` has read the claim. `holders`: who has a write that
-    /// succeeded.
+    /// Handles one response of `node`. `hint` is the leader that a `.notLeader` error names. `claimant` is the table
+    /// that an `.isTable` error names, or whose claim a `.look` has read. `holders` are the replicas that have a
+    /// successful write.
     ///
-    /// With `.deliver` the operation has ended and the caller passes the answer on; an error that
-    /// comes with it is for the client.
+    /// After `.deliver` the operation has ended, and the caller must pass the response, even an error, to the client.
     mutating func receive(
         from node: NodeID, token: UInt32, error: ErrorCode?, holders: WriteAcks = .majority,
         hint: (term: Term, node: NodeID)? = nil, claimant: @autoclosure () -> TableID? = nil,
@@ -21,10 +20,10 @@ extension RequestRouter {
         stepTime = now
         guard token < operations.count, let link = linkIndex(of: node) else { return .dropped }
         let operation = operations[Int(token)]
-        guard operation.state == .sent || operation.isLeft, operation.link == link else {
+        guard operation.state == .sent || operation.isDetached, operation.link == link else {
             return .dropped
         }
-        if operation.isLeft {
+        if operation.isDetached {
             receiveLate(token, error, holders)
             return .dropped
         }
@@ -37,31 +36,31 @@ extension RequestRouter {
         let hasHeld = clients[Int(destination.client)].heldCount > 0
         if let error, let reason = retryReason(error, of: token) {
             refuse(token, reason, hint: hint, now: now, into: &effects)
-            wakeTwins(of: destination.client, now: now)
+            wakeSameKey(of: destination.client, now: now)
             return .held
         }
         if error == .isTable || (error == nil && operation.code == .look),
             let claimant = claimant(),
-            contest(claimant, token, now: now, into: &effects)
+            holdIfClaimed(claimant, token, now: now, into: &effects)
         {
-            wakeTwins(of: destination.client, now: now)
+            wakeSameKey(of: destination.client, now: now)
             return .held
         }
         if operation.flags.contains(.acksAll), error == nil, holders != .all {
             failForAll(token, isAnswered: true, into: &effects)
             if hasHeld {
-                retryClient(destination.client, now: now, isWorldChanged: false, into: &effects)
+                retryClient(destination.client, now: now, routesChanged: false, into: &effects)
             }
             return .dropped
         }
         if operation.isNumbered, error.settlesWrite, holders != .leader {
             recordResponse(to: token)
         }
-        if hasHeld, error.map(Self.tellOfRecords.contains) ?? true {
+        if hasHeld, error.map(Self.orderedErrors.contains) ?? true {
             if hasOvertaken(token) {
                 // A leader that hands over refuses writes and still serves reads.
                 hold(token, .behindHeld, retryAt: .origin, now: now)
-                wakeTwins(of: destination.client, now: now)
+                wakeSameKey(of: destination.client, now: now)
                 return .held
             }
             failOvertaken(by: token, into: &effects)
@@ -71,7 +70,7 @@ extension RequestRouter {
         if error == nil, holders == .leader { awaitConfirmation(token) } else { release(token) }
         if hasHeld {
             retryClient(
-                destination.client, now: now, isWorldChanged: false, into: &effects)
+                destination.client, now: now, routesChanged: false, into: &effects)
         }
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
@@ -83,13 +82,12 @@ extension RequestRouter {
         return operation.state == .sent && operation.link == link ? operation.destination : nil
     }
 
-    /// Errors that may depend on what a record holds, or have changed it: they have a place in the order of its commands,
-    /// as a success has.
-    private static let tellOfRecords: [ErrorCode] = [
+    /// The errors that may depend on a record or have changed it, and so must keep the per-key order as a success does.
+    private static let orderedErrors: [ErrorCode] = [
         .conditionFailed, .wrongKind, .invalidRequest, .tooLarge, .unknownOutcome,
     ]
 
-    /// An answer whose client has one already.
+    /// Handles a response that no client waits for any more.
     private mutating func receiveLate(_ token: UInt32, _ error: ErrorCode?, _ holders: WriteAcks) {
         // It may be told and given up at once.
         guard error != nil || holders != .leader else { return }
@@ -111,7 +109,7 @@ extension RequestRouter {
         }
     }
 
-    /// A write that every replica was to have took effect, and that is all that can be said.
+    /// Fails an `ACKS ALL` write that took effect, but is not known to have reached every replica.
     mutating func failForAll(
         _ index: UInt32, isAnswered: Bool, into effects: inout RouterEffects
     ) {
@@ -124,11 +122,13 @@ extension RequestRouter {
             isAnswered: isAnswered, into: &effects)
     }
 
-    /// An operation of the client is on its way no longer: a held one may have waited for it. With the
-    /// next `advance`, since the others of its frame are mostly refused as well.
-    private mutating func wakeTwins(of client: UInt32, now: Instant) {
-        guard let index = firstHeld(of: client), operations[Int(index)].waitsForTwin else { return }
-        operations[Int(index)].waitsForTwin = false
+    /// Releases a held operation that waited for one on the same key. It is retried in the next `advance`, since the
+    /// rest of the frame is usually refused as well.
+    private mutating func wakeSameKey(of client: UInt32, now: Instant) {
+        guard let index = firstHeld(of: client), operations[Int(index)].waitsForSameKey else {
+            return
+        }
+        operations[Int(index)].waitsForSameKey = false
         operations[Int(index)].retryAt = now
     }
 
@@ -175,8 +175,8 @@ extension RequestRouter {
 
     // MARK: Map
 
-    /// Takes over an update of the map. False: it does not follow, or leaves a table that its
-    /// shards do not tile; ask for a full one.
+    /// Applies a map update. Returns false if it does not fit the map, or leaves a gap between shards; a full one is
+    /// needed then.
     mutating func apply(
         _ update: MapUpdate, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
@@ -198,7 +198,7 @@ extension RequestRouter {
         findNearNodes()
         findWritesInDoubt()
         resendReads(now: now)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
         return isTaken
     }
 
@@ -210,22 +210,22 @@ extension RequestRouter {
         for table in renamed {
             successors[table.id] = map.successor(of: table)?.table.id ?? TableID.none
         }
-        // Twin hashes depend on the table. The walk is in order of submission, so the last twin wins.
-        heldTwins = [:]
+        // Order keys depend on the table. The walk is in order of submission, so the last operation on a key wins.
+        lastHeldByKey = [:]
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
             if let table = successors[operation.table] { operations[Int(index)].table = table }
             if operation.state == .held {
-                let hash = twinHash(index)
-                operations[Int(index)].twinHash = hash
-                heldTwins[hash] = index
+                let hash = orderKey(index)
+                operations[Int(index)].orderKey = hash
+                lastHeldByKey[hash] = index
             }
             index = operation.newer
         }
     }
 
-    /// Takes over who leads a group, if that is news.
+    /// Adopts a group's leader, unless the map already has that one or a newer one.
     mutating func observe(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
@@ -234,38 +234,38 @@ extension RequestRouter {
         routeVersion += 1
         findWritesInDoubt()
         resendReads(now: now)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
-    /// Reads that wait for a node that no longer leads their group are asked of the new leader: the old
-    /// one may be stopped without its connection having ended. A read of a key that its client also has a
-    /// write on the way for stays: that write may still take effect, and the read has its place beside it.
+    /// Resends reads that wait for a former leader, which may have stopped without closing its connection. A read stays
+    /// if its client has a write of the same key in flight, since that may still take effect and the two must stay in
+    /// order.
     mutating func resendReads(now: Instant) {
         var written: Set<UInt64> = []
-        forEachUnderWay { index, operation in
-            if operation.isWrite { written.insert(twinHash(index)) }
+        forEachInFlight { index, operation in
+            if operation.isWrite { written.insert(orderKey(index)) }
         }
         var moved: [UInt32] = []
-        forEachUnderWay { index, operation in
+        forEachInFlight { index, operation in
             guard !operation.isWrite, !operation.isStale else { return }
             let link = openLink(to: operation.group)
             guard link != PendingOperation.none, link != operation.link else { return }
-            if operation.code == .list || !written.contains(twinHash(index)) { moved.append(index) }
+            if operation.code == .list || !written.contains(orderKey(index)) { moved.append(index) }
         }
         for index in moved { sendAgain(index, now: now) }
     }
 
-    func forEachUnderWay(_ body: (_ index: UInt32, _ operation: PendingOperation) -> Void) {
+    func forEachInFlight(_ body: (_ index: UInt32, _ operation: PendingOperation) -> Void) {
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
-            if operation.isUnderWay { body(index, operation) }
+            if operation.isInFlight { body(index, operation) }
             index = operation.newer
         }
     }
 
-    /// Holds an operation whose leader was followed by another. One whose connection stands gets a new token, and
-    /// the answer to the old one will be ignored.
+    /// Holds an operation for an immediate retry. If it is still in flight it gets a new token, and the old response is
+    /// ignored.
     mutating func sendAgain(
         _ index: UInt32, because reason: RetryReason = .leaderChanged, now: Instant
     ) {
@@ -276,46 +276,20 @@ extension RequestRouter {
         leave(index, reason, isSent: true)
         let copy = bytes(of: index)
         let old = operations[Int(index)]
-        let fresh = take(old)
+        let fresh = allocate(old)
         pendingBytes += Int(old.count)
         keep(ByteWriter(continuing: copy), for: fresh)
-        hintReplica(index, by: fresh)
+        replace(index, by: fresh)
         operations[Int(index)].state = .abandoned
         operations[Int(fresh)].state = .held
-        operations[Int(fresh)].twinHash = twinHash(fresh)
+        operations[Int(fresh)].orderKey = orderKey(fresh)
         operations[Int(fresh)].retryAt = now
         linkHeld(fresh)
     }
 
-    /// Puts `fresh`, a copy, into the places that `index` has in both lists.
-    private mutating func hintReplica(_ index: UInt32, by fresh: UInt32) {
-        let old = operations[Int(index)]
-        if old.older == PendingOperation.none {
-            oldest = fresh
-        } else {
-            operations[Int(old.older)].newer = fresh
-        }
-        if old.newer == PendingOperation.none {
-            newest = fresh
-        } else {
-            operations[Int(old.newer)].older = fresh
-        }
-        let client = Int(old.destination.client)
-        if old.previousOfClient == PendingOperation.none {
-            clients[client].first = fresh
-        } else {
-            operations[Int(old.previousOfClient)].nextOfClient = fresh
-        }
-        if old.nextOfClient == PendingOperation.none {
-            clients[client].last = fresh
-        } else {
-            operations[Int(old.nextOfClient)].previousOfClient = fresh
-        }
-    }
-
     // MARK: Connections
 
-    /// The connection to a node stands: what waited for it goes.
+    /// Handles an opened connection to a node, and retries the held operations.
     mutating func nodeDidOpen(
         _ node: NodeID, now: Instant, into effects: inout RouterEffects
     ) {
@@ -323,7 +297,7 @@ extension RequestRouter {
         addLink(node)
         links[Int(linkIndex(of: node)!)].isOpen = true
         links[Int(linkIndex(of: node)!)].isSilent = false
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
     /// The connection to a node ended. Reads, and writes that had not left, are tried elsewhere. The group's next
@@ -360,15 +334,14 @@ extension RequestRouter {
             index = next
         }
         for index in operations.indices
-        where operations[index].isLeft && operations[index].link == link {
+        where operations[index].isDetached && operations[index].link == link {
             if operations[index].state == .unconfirmed { counters.writesUnconfirmed += 1 }
             release(UInt32(index))
         }
         dropUnsent(of: link)
-        retryHeld(now: now, isWorldChanged: true, into: &effects)
+        retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
-    /// Whether the connection to a node is open.
     public func isOpen(_ node: NodeID) -> Bool {
         linkIndex(of: node).map { links[Int($0)].isOpen } ?? false
     }
@@ -378,7 +351,6 @@ extension RequestRouter {
         if links[Int(link)].current != PendingOperation.none {
             dropped.append(links[Int(link)].current)
             links[Int(link)].current = PendingOperation.none
-            links[Int(link)].currentCount = 0
         }
         readyBatches.removeAll { ready in
             guard ready.link == link else { return false }

@@ -6,14 +6,14 @@ import ShardCore
 extension RequestRouter {
     // MARK: Time
 
-    /// When `advance` wants to be called next; nil: only after something happened.
+    /// When `advance` must be called next; nil if nothing is scheduled.
     var nextWake: Instant? {
         var wake: Instant? =
             oldest == PendingOperation.none ? nil : operations[Int(oldest)].deadline
         if let read = replicaReads.first { wake = min(wake ?? read.until, read.until) }
         for client in heldClients {
-            // The answer that a twin waits for wakes it up, or that answer's own deadline.
-            guard let index = firstHeld(of: client), !operations[Int(index)].waitsForTwin
+            // An operation that waits for one on the same key is woken by that one's response or deadline.
+            guard let index = firstHeld(of: client), !operations[Int(index)].waitsForSameKey
             else { continue }
             let retryAt = operations[Int(index)].retryAt
             if wake.map({ retryAt < $0 }) ?? true { wake = retryAt }
@@ -21,14 +21,14 @@ extension RequestRouter {
         return wake
     }
 
-    /// Ends what is over its deadline, tries again what is due.
+    /// Fails the operations that are past their deadline, and retries those that are due.
     mutating func advance(now: Instant, into effects: inout RouterEffects) {
         stepTime = now
         while oldest != PendingOperation.none, operations[Int(oldest)].deadline <= now {
             expire(oldest, into: &effects)
         }
-        askOthers(now: now)
-        retryHeld(now: now, isWorldChanged: false, into: &effects)
+        resendStaleReads(now: now)
+        retryHeld(now: now, routesChanged: false, into: &effects)
     }
 
     private mutating func expire(_ index: UInt32, into effects: inout RouterEffects) {
@@ -51,23 +51,21 @@ extension RequestRouter {
 
     // MARK: Holding
 
-    /// Moves an operation to the held ones. Its bytes leave the frame they were sent in.
+    /// Holds an operation for a retry, and copies its bytes out of the frame in which it was sent.
     mutating func hold(
         _ index: UInt32, _ reason: RetryReason, retryAt: Instant? = nil, now: Instant
     ) {
         counters[reason] += 1
         if operations[Int(index)].state == .sent {
             leave(index, reason, isSent: true)
-            let link = Int(operations[Int(index)].link)
-            links[link].pendingBytes -= Int(operations[Int(index)].count)
-            links[link].pendingOperations -= 1
+            leaveLink(index)
             let copy = bytes(of: index)
             leaveBatch(operations[Int(index)].batch)
             keep(ByteWriter(continuing: copy), for: index)
         }
         operations[Int(index)].state = .held
-        operations[Int(index)].twinHash = twinHash(index)
-        operations[Int(index)].waitsForTwin = false
+        operations[Int(index)].orderKey = orderKey(index)
+        operations[Int(index)].waitsForSameKey = false
         operations[Int(index)].retryAt = retryAt ?? now + backoff(index)
         linkHeld(index)
     }
@@ -80,15 +78,15 @@ extension RequestRouter {
         return min(tuning.backoffMin * (1 << UInt64(attempts)), tuning.backoffMax * UInt64(weight))
     }
 
-    /// Tries held operations: all when the world changed, else those that are due.
+    /// Retries the held operations that are due, or all of them if routes have changed.
     mutating func retryHeld(
-        now: Instant, isWorldChanged: Bool, into effects: inout RouterEffects
+        now: Instant, routesChanged: Bool, into effects: inout RouterEffects
     ) {
         var kept = 0
         for position in heldClients.indices {
             let client = heldClients[position]
             if clients[Int(client)].heldCount > 0 {
-                retryClient(client, now: now, isWorldChanged: isWorldChanged, into: &effects)
+                retryClient(client, now: now, routesChanged: routesChanged, into: &effects)
             }
             if clients[Int(client)].heldCount > 0 {
                 heldClients[kept] = client
@@ -100,19 +98,18 @@ extension RequestRouter {
         heldClients.removeSubrange(kept...)
     }
 
-    /// Sends the held operations of one client in order, up to the first that cannot go.
+    /// Sends the held operations of one client in order, up to the first that must stay held.
     mutating func retryClient(
-        _ client: UInt32, now: Instant, isWorldChanged: Bool, into effects: inout RouterEffects
+        _ client: UInt32, now: Instant, routesChanged: Bool, into effects: inout RouterEffects
     ) {
         var index = clients[Int(client)].firstHeld
-        /// What the client had on the way before: it may be with another leader. What goes now goes to the
-        /// same one for the same key, in order.
+        /// The order keys of the operations that were in flight before this call, which may be with another leader.
         var sent: Set<UInt64>?
         while index != PendingOperation.none {
             let next = operations[Int(index)].nextOfClient
             if operations[Int(index)].state == .held {
-                if !isWorldChanged, operations[Int(index)].retryAt > now { return }
-                if sent == nil { sent = sentTwins(of: client) }
+                if !routesChanged, operations[Int(index)].retryAt > now { return }
+                if sent == nil { sent = orderKeysInFlight(of: client) }
                 if operations[Int(index)].isForbidden {
                     fail(index, .permissionWithdrawn, into: &effects)
                 } else if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
@@ -121,16 +118,16 @@ extension RequestRouter {
                         DatabaseError(
                             .staleEpoch, "the table's shards changed during the request; try again"),
                         into: &effects)
-                } else if !operations[Int(index)].isApart,
-                    sent!.contains(operations[Int(index)].twinHash)
+                } else if !operations[Int(index)].isUnordered,
+                    sent!.contains(operations[Int(index)].orderKey)
                 {
-                    operations[Int(index)].waitsForTwin = true
+                    operations[Int(index)].waitsForSameKey = true
                     operations[Int(index)].retryAt = .origin
                     return
                 } else if !redirect(index, into: &effects),
                     operations[Int(index)].state == .held
                 {
-                    operations[Int(index)].waitsForTwin = false
+                    operations[Int(index)].waitsForSameKey = false
                     operations[Int(index)].retryAt = now + backoff(index)
                     return
                 }
@@ -139,23 +136,23 @@ extension RequestRouter {
         }
     }
 
-    /// Sent again, it could see newer data than a later one that is answered already. Its owner has to repeat both.
+    /// Whether a later `lookMany` has ended, so that this one could see newer data if resent. Its submitter must repeat both.
     private func isOvertakenLookMany(_ index: UInt32) -> Bool {
         let operation = operations[Int(index)]
         return operation.code == .lookMany
             && operation.serial < clients[Int(operation.destination.client)].lastLookMany
     }
 
-    private func sentTwins(of client: UInt32) -> Set<UInt64> {
-        var twins: Set<UInt64> = []
+    private func orderKeysInFlight(of client: UInt32) -> Set<UInt64> {
+        var sameKey: Set<UInt64> = []
         var index = clients[Int(client)].first
         while index != PendingOperation.none {
-            if operations[Int(index)].isUnderWay, !operations[Int(index)].isApart {
-                twins.insert(twinHash(index))
+            if operations[Int(index)].isInFlight, !operations[Int(index)].isUnordered {
+                sameKey.insert(orderKey(index))
             }
             index = operations[Int(index)].nextOfClient
         }
-        return twins
+        return sameKey
     }
 
     /// Routes a held operation again and sends it. False when it stays held or has ended.
@@ -188,7 +185,7 @@ extension RequestRouter {
         return true
     }
 
-    /// Puts an operation with bytes of its own into the frame for `link`, under a new location if it has one.
+    /// Adds an operation that has its own batch to the frame for `link`, readdressed to `location` if that is set.
     mutating func send(_ index: UInt32, on link: UInt32, location: ShardLocation?) {
         let own = bytes(of: index)
         if operations[Int(index)].state == .held {
@@ -218,7 +215,7 @@ extension RequestRouter {
 
     // MARK: Ending
 
-    /// Ends an operation with an error of the router's own. `isAnswered`: the node has nothing more to say.
+    /// Fails an operation with an error of the router. `isAnswered` means that the node will send no further response.
     mutating func fail(
         _ index: UInt32, _ error: DatabaseError, isAnswered: Bool = false,
         into effects: inout RouterEffects
@@ -258,45 +255,44 @@ extension RequestRouter {
         return first == PendingOperation.none ? nil : first
     }
 
-    /// Whether the same client had sent an operation for the same key when routes changed: until that is
-    /// answered this one stays, for the two may meet different leaders. Also true when it was answered just
-    /// now; then this one goes with the next `advance`.
-    mutating func hasEarlierTwin(_ index: UInt32) -> Bool {
-        guard !operations[Int(index)].isApart else { return false }
-        if earlierTwinsVersion != routeVersion {
-            earlierTwinsVersion = routeVersion
-            earlierTwins = []
+    /// Whether the client had an operation on the same key in flight when routes changed. This one must then be held,
+    /// since the two could reach different leaders. If that operation has just ended, the next `advance` sends this
+    /// one.
+    mutating func hasEarlierOnKey(_ index: UInt32) -> Bool {
+        guard !operations[Int(index)].isUnordered else { return false }
+        if earlierOrderKeysVersion != routeVersion {
+            earlierOrderKeysVersion = routeVersion
+            earlierOrderKeys = []
         }
         let client = operations[Int(index)].destination.client
-        if clients[Int(client)].earlierTwinsVersion != routeVersion {
-            clients[Int(client)].earlierTwinsVersion = routeVersion
-            earlierTwins.formUnion(sentTwins(of: client))
+        if clients[Int(client)].earlierOrderKeysVersion != routeVersion {
+            clients[Int(client)].earlierOrderKeysVersion = routeVersion
+            earlierOrderKeys.formUnion(orderKeysInFlight(of: client))
         }
-        return earlierTwins.contains(twinHash(index))
+        return earlierOrderKeys.contains(orderKey(index))
     }
 
-    /// Whether `index` is a read that was answered before a held operation in front of it: it has missed that write,
-    /// or that read may yet see something newer.
+    /// Whether `index` is a read that was answered before an earlier held operation on its key, and so is out of order.
     func hasOvertaken(_ index: UInt32) -> Bool {
         guard operations[Int(index)].code.isRead, !operations[Int(index)].isStale else {
             return false
         }
-        var other = heldTwin(before: index)
+        var other = lastHeldOnKey(before: index)
         while other != PendingOperation.none {
-            if operations[Int(other)].isWrite || !operations[Int(other)].isApart { return true }
-            other = operations[Int(other)].previousTwin
+            if operations[Int(other)].isWrite || !operations[Int(other)].isUnordered { return true }
+            other = operations[Int(other)].previousOfKey
         }
         return false
     }
 
-    /// Whether a write that the same client sent for the same key before `index` is under way.
+    /// Whether an earlier write of the same client to the same key is in flight.
     func followsWrite(_ index: UInt32) -> Bool {
-        let hash = twinHash(index)
+        let hash = orderKey(index)
         var other = operations[Int(index)].previousOfClient
         while other != PendingOperation.none {
             let operation = operations[Int(other)]
-            if operation.isWrite, operation.isUnderWay, !operation.code.isPlanned,
-                twinHash(other) == hash
+            if operation.isWrite, operation.isInFlight, !operation.code.isPlanned,
+                orderKey(other) == hash
             {
                 return true
             }
@@ -310,43 +306,42 @@ extension RequestRouter {
         "command not applied, to preserve ordering: a later command for the same key on this"
             + " connection may already have taken effect")
 
-    /// Ends the held operations that the write `index`, which succeeded or may have, has overtaken: they were
-    /// refused, and to carry them out now would change the client's order.
+    /// Fails the held operations that the write `index` has overtaken. It may have succeeded, so retrying them would
+    /// reorder them.
     mutating func failOvertaken(by index: UInt32, into effects: inout RouterEffects) {
         guard operations[Int(index)].isWrite else { return }
-        var other = heldTwin(before: index)
+        var other = lastHeldOnKey(before: index)
         while other != PendingOperation.none {
-            let previous = operations[Int(other)].previousTwin
-            if areTwins(index, other) { fail(other, Self.wasOvertaken, into: &effects) }
+            let previous = operations[Int(other)].previousOfKey
+            if haveSameKey(index, other) { fail(other, Self.wasOvertaken, into: &effects) }
             other = previous
         }
     }
 
-    /// The last held operation of the same client for the same key that was submitted before `index`, which is
-    /// not held.
-    private func heldTwin(before index: UInt32) -> UInt32 {
-        var other = heldTwins[twinHash(index)] ?? PendingOperation.none
+    /// Returns the client's last held operation on the same key before `index`. Precondition: `index` itself is not held.
+    private func lastHeldOnKey(before index: UInt32) -> UInt32 {
+        var other = lastHeldByKey[orderKey(index)] ?? PendingOperation.none
         while other != PendingOperation.none,
             operations[Int(other)].serial > operations[Int(index)].serial
         {
-            other = operations[Int(other)].previousTwin
+            other = operations[Int(other)].previousOfKey
         }
         return other
     }
 
-    func twinHash(_ index: UInt32) -> UInt64 {
+    func orderKey(_ index: UInt32) -> UInt64 {
         let operation = operations[Int(index)]
         let owner = UInt64(operation.destination.client) << 32 | UInt64(operation.table.rawValue)
-        // Their key is empty, but they are no twins of operations on the empty key.
+        // Planned operations have an empty key, but need no order with operations on the empty key.
         if operation.code.isPlanned {
             return SeededRandom.mix(SeededRandom.mix(owner) ^ UInt64(operation.code.rawValue))
         }
         return SeededRandom.mix(owner ^ withKey(of: index) { stableHash($0) })
     }
 
-    private func areTwins(_ left: UInt32, _ right: UInt32) -> Bool {
+    private func haveSameKey(_ left: UInt32, _ right: UInt32) -> Bool {
         guard operations[Int(left)].table == operations[Int(right)].table,
-            !operations[Int(right)].isApart
+            !operations[Int(right)].isUnordered
         else { return false }
         return withKey(of: left) { a in withKey(of: right) { b in compareBytes(a, b) == 0 } }
     }

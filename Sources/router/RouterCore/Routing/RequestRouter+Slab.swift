@@ -6,7 +6,7 @@ import ShardCore
 extension RequestRouter {
     // MARK: Places
 
-    mutating func take(_ operation: PendingOperation) -> UInt32 {
+    mutating func allocate(_ operation: PendingOperation) -> UInt32 {
         pendingOperations += 1
         if firstFree != PendingOperation.none {
             let index = firstFree
@@ -18,11 +18,11 @@ extension RequestRouter {
         return UInt32(operations.count - 1)
     }
 
-    /// Ends an operation: its bytes, its lists, its place.
+    /// Ends an operation: frees its bytes, unlinks it, and makes its index reusable.
     mutating func release(_ index: UInt32) {
-        let isLeft = operations[Int(index)].isLeft
-        if isLeft || operations[Int(index)].state == .sent { leaveLink(index) }
-        if !isLeft { unlink(index) }
+        let isDetached = operations[Int(index)].isDetached
+        if isDetached || operations[Int(index)].state == .sent { leaveLink(index) }
+        if !isDetached { unlink(index) }
         dropBytes(index)
         operations[Int(index)].state = .free
         operations[Int(index)].newer = firstFree
@@ -30,13 +30,13 @@ extension RequestRouter {
         pendingOperations -= 1
     }
 
-    /// Takes a sent operation from its client; the place stays taken for the late answer.
+    /// Detaches a sent operation from its client. Its index stays reserved for the late response.
     mutating func abandon(_ index: UInt32) {
         unlink(index)
         operations[Int(index)].state = .abandoned
     }
 
-    /// The client has its answer, but the node has more to say.
+    /// Detaches an acknowledged write from its client. Its index stays reserved until the node reports a majority.
     mutating func awaitConfirmation(_ index: UInt32) {
         unlink(index)
         operations[Int(index)].state = .unconfirmed
@@ -45,36 +45,46 @@ extension RequestRouter {
     mutating func leaveLink(_ index: UInt32) {
         let link = Int(operations[Int(index)].link)
         links[link].pendingBytes -= Int(operations[Int(index)].count)
-        links[link].pendingOperations -= 1
     }
 
     private mutating func unlink(_ index: UInt32) {
         if !trails.isEmpty { trails[operations[Int(index)].serial] = nil }
         if operations[Int(index)].state == .held { unlinkHeld(index) }
+        let client = Int(operations[Int(index)].destination.client)
         if operations[Int(index)].code == .lookMany {
-            let client = Int(operations[Int(index)].destination.client)
             clients[client].lastLookMany = max(
                 clients[client].lastLookMany, operations[Int(index)].serial)
         }
-        unlinkOldest(index)
-        unlinkClient(index)
+        join(operations[Int(index)].older, operations[Int(index)].newer)
+        join(
+            operations[Int(index)].previousOfClient, operations[Int(index)].nextOfClient,
+            ofClient: client)
     }
 
     // MARK: Lists
 
-    mutating func linkOldest(_ index: UInt32) {
-        operations[Int(index)].older = newest
-        if newest == PendingOperation.none {
-            oldest = index
-        } else {
-            operations[Int(newest)].newer = index
-        }
+    /// Appends a new operation to the list of all operations and to that of its client.
+    mutating func append(_ index: UInt32) {
+        let client = Int(operations[Int(index)].destination.client)
+        join(newest, index)
         newest = index
+        join(clients[client].last, index, ofClient: client)
+        clients[client].last = index
     }
 
-    private mutating func unlinkOldest(_ index: UInt32) {
-        let older = operations[Int(index)].older
-        let newer = operations[Int(index)].newer
+    /// Puts `fresh`, a copy of `index`, at the positions that `index` has in both lists.
+    mutating func replace(_ index: UInt32, by fresh: UInt32) {
+        let old = operations[Int(index)]
+        let client = Int(old.destination.client)
+        join(old.older, fresh)
+        join(fresh, old.newer)
+        join(old.previousOfClient, fresh, ofClient: client)
+        join(fresh, old.nextOfClient, ofClient: client)
+    }
+
+    /// Makes two operations neighbors in the list of all operations. `PendingOperation.none` is an end of the list.
+    @inline(__always)
+    private mutating func join(_ older: UInt32, _ newer: UInt32) {
         if older == PendingOperation.none {
             oldest = newer
         } else {
@@ -87,22 +97,9 @@ extension RequestRouter {
         }
     }
 
-    mutating func linkClient(_ index: UInt32) {
-        let client = Int(operations[Int(index)].destination.client)
-        let last = clients[client].last
-        operations[Int(index)].previousOfClient = last
-        if last == PendingOperation.none {
-            clients[client].first = index
-        } else {
-            operations[Int(last)].nextOfClient = index
-        }
-        clients[client].last = index
-    }
-
-    private mutating func unlinkClient(_ index: UInt32) {
-        let client = Int(operations[Int(index)].destination.client)
-        let previous = operations[Int(index)].previousOfClient
-        let next = operations[Int(index)].nextOfClient
+    /// Makes two operations neighbors in the list of their client.
+    @inline(__always)
+    private mutating func join(_ previous: UInt32, _ next: UInt32, ofClient client: Int) {
         if previous == PendingOperation.none {
             clients[client].first = next
         } else {
@@ -115,7 +112,7 @@ extension RequestRouter {
         }
     }
 
-    /// Puts an operation that is held from now on into the lists of such.
+    /// Adds an operation that has just been held to the lists of held operations.
     mutating func linkHeld(_ index: UInt32) {
         let operation = operations[Int(index)]
         let client = Int(operation.destination.client)
@@ -128,33 +125,33 @@ extension RequestRouter {
             clients[client].isListedAsHeld = true
             heldClients.append(operation.destination.client)
         }
-        var previous = heldTwins[operation.twinHash] ?? PendingOperation.none
+        var previous = lastHeldByKey[operation.orderKey] ?? PendingOperation.none
         var next = PendingOperation.none
         while previous != PendingOperation.none,
             operations[Int(previous)].serial > operation.serial
         {
             next = previous
-            previous = operations[Int(previous)].previousTwin
+            previous = operations[Int(previous)].previousOfKey
         }
-        operations[Int(index)].previousTwin = previous
-        operations[Int(index)].nextTwin = next
-        if previous != PendingOperation.none { operations[Int(previous)].nextTwin = index }
+        operations[Int(index)].previousOfKey = previous
+        operations[Int(index)].nextOfKey = next
+        if previous != PendingOperation.none { operations[Int(previous)].nextOfKey = index }
         if next != PendingOperation.none {
-            operations[Int(next)].previousTwin = index
+            operations[Int(next)].previousOfKey = index
         } else {
-            heldTwins[operation.twinHash] = index
+            lastHeldByKey[operation.orderKey] = index
         }
     }
 
     /// Undoes `linkHeld`. The operation is still in the list of its client.
     mutating func unlinkHeld(_ index: UInt32) {
         let operation = operations[Int(index)]
-        let (previous, next) = (operation.previousTwin, operation.nextTwin)
-        if previous != PendingOperation.none { operations[Int(previous)].nextTwin = next }
+        let (previous, next) = (operation.previousOfKey, operation.nextOfKey)
+        if previous != PendingOperation.none { operations[Int(previous)].nextOfKey = next }
         if next != PendingOperation.none {
-            operations[Int(next)].previousTwin = previous
+            operations[Int(next)].previousOfKey = previous
         } else {
-            heldTwins[operation.twinHash] = previous == PendingOperation.none ? nil : previous
+            lastHeldByKey[operation.orderKey] = previous == PendingOperation.none ? nil : previous
         }
         let client = Int(operation.destination.client)
         clients[client].heldCount -= 1
@@ -179,7 +176,7 @@ extension RequestRouter {
         return links[Int(link)].current
     }
 
-    /// Notes that the operation's bytes come next in `batch`, behind its token.
+    /// Marks an operation as sent on `link`. Its token and then its bytes must be appended to `batch` next.
     mutating func assign(_ index: UInt32, on link: UInt32, batch: UInt32) {
         operations[Int(index)].state = .sent
         operations[Int(index)].link = link
@@ -191,18 +188,15 @@ extension RequestRouter {
             operations[Int(index)].after = lastAnswered(of: group)
         }
         batches[Int(batch)].users += 1
-        links[Int(link)].currentCount += 1
         links[Int(link)].pendingBytes += Int(operations[Int(index)].count)
-        links[Int(link)].pendingOperations += 1
         counters.sent += 1
     }
 
     mutating func sealIfFull(_ link: UInt32) {
         let batch = links[Int(link)].current
         guard batches[Int(batch)].writer.count >= tuning.frameBytesTarget else { return }
-        readyBatches.append((link, batch, links[Int(link)].currentCount))
+        readyBatches.append((link, batch))
         links[Int(link)].current = PendingOperation.none
-        links[Int(link)].currentCount = 0
     }
 
     /// Gives a held operation a batch of its own.
@@ -244,7 +238,7 @@ extension RequestRouter {
         freeBatches.append(batch)
     }
 
-    /// The bytes of an operation, copied.
+    /// Returns a copy of the encoded operation.
     func bytes(of index: UInt32) -> Bytes {
         withBytes(of: index) { Bytes($0) }
     }
@@ -270,30 +264,20 @@ extension RequestRouter {
 
     // MARK: Links
 
-    /// How people call a node.
+    /// Returns the name of a node, for error messages.
     func nodeName(_ node: NodeID) -> String { map.nodes[node]?.name ?? "node \(node)" }
 
     func linkIndex(of node: NodeID) -> UInt32? {
-        let position = linkPosition(of: node)
+        let position = linkIndexes.partitioningIndex { $0.node >= node }
         guard position < linkIndexes.count, linkIndexes[position].node == node else { return nil }
         return linkIndexes[position].index
     }
 
     mutating func addLink(_ node: NodeID) {
-        let position = linkPosition(of: node)
+        let position = linkIndexes.partitioningIndex { $0.node >= node }
         guard position == linkIndexes.count || linkIndexes[position].node != node else { return }
         linkIndexes.insert((node, UInt32(links.count)), at: position)
         links.append(NodeLink(node: node))
-    }
-
-    private func linkPosition(of node: NodeID) -> Int {
-        var low = 0
-        var high = linkIndexes.count
-        while low < high {
-            let middle = (low + high) / 2
-            if linkIndexes[middle].node < node { low = middle + 1 } else { high = middle }
-        }
-        return low
     }
 
     /// The open link to the leader of `group`, `PendingOperation.none` when there is none.

@@ -157,7 +157,7 @@ struct ClientCommands {
         pipeline.reply { $0.bulk(lines.joined()) }
     }
 
-    /// Nil after an error reply.
+    /// Parses the filter options of a command. Returns nil after an error reply.
     private func readFilter(_ command: ParsedCommand) -> ClientFilter? {
         do throws(DatabaseError) {
             return try ClientFilter(command, from: 2)
@@ -172,7 +172,7 @@ struct ClientCommands {
             filter.includes(
                 id: $0.connection.serial, user: $0.connection.userName,
                 address: $0.connection.address.description,
-                localAddress: $0.localAddress, age: $0.age, isSubscribed: $0.pubSub.isSubscribed)
+                localAddress: $0.localAddress, age: $0.age, isSubscribed: $0.isSubscribed)
         }
     }
 
@@ -186,7 +186,7 @@ struct ClientCommands {
 
     // MARK: Ends
 
-    /// CLIENT KILL address, or with options.
+    /// Runs CLIENT KILL, in the form with an address or in that with options.
     fileprivate func killClients(_ command: ParsedCommand) {
         var found: [ClientSession]
         if command.count == 3 {
@@ -235,7 +235,7 @@ struct ClientCommands {
         pipeline.reply { $0.ok() }
     }
 
-    /// A client that believed tracking to be on would keep serving stale values from its cache.
+    /// Runs CLIENT TRACKING. It cannot be turned on, since the client would then serve stale values from its cache.
     fileprivate func switchTracking(_ command: ParsedCommand) {
         if command.argument(2, is: "OFF") { pipeline.reply { $0.ok() } } else { refuseTracking() }
     }
@@ -259,21 +259,22 @@ extension ClientSession {
         (connection.transport.localAddress ?? router.host.localAddress).description
     }
 
-    /// In seconds.
+    /// The age of the connection, in seconds.
     fileprivate var age: UInt64 { (router.now - connection.openedAt).count / 1_000_000_000 }
 
     /// The line for CLIENT LIST. Its fields are those of Redis, since libraries fail on unknown or missing ones.
     fileprivate var listEntry: String {
         let unread = connection.transport.pendingWriteBytes
+        let subscriptions = { self.router.subscribers.count(of: self.pipeline.client, $0) }
         let fields: [(String, String)] = [
             ("id", "\(connection.serial)"), ("addr", "\(connection.address)"),
             ("laddr", localAddress), ("fd", "\(connection.transport.descriptor ?? -1)"),
             ("name", String(decoding: connection.profile.name, as: UTF8.self)), ("age", "\(age)"),
             ("idle", "\((router.now - pipeline.deadline.arrivedAt).count / 1_000_000_000)"),
-            ("flags", pubSub.isSubscribed ? "P" : programs.isWaitingForWrite ? "b" : "N"),
+            ("flags", isSubscribed ? "P" : isBlocked ? "b" : "N"),
             ("db", "\(keyspace.database)"),
-            ("sub", "\(pubSub.count(.channel))"), ("psub", "\(pubSub.count(.pattern))"),
-            ("ssub", "\(pubSub.count(.shardChannel))"),
+            ("sub", "\(subscriptions(.channel))"), ("psub", "\(subscriptions(.pattern))"),
+            ("ssub", "\(subscriptions(.shardChannel))"),
             ("multi", "\(transaction.isOpen ? transaction.count : -1)"),
             ("qbuf", "0"), ("qbuf-free", "0"), ("argv-mem", "0"), ("multi-mem", "0"),
             ("obl", "0"), ("oll", "0"), ("omem", "\(unread)"),
@@ -286,7 +287,7 @@ extension ClientSession {
         return fields.map { "\($0.0)=\($0.1)" }.joined(separator: " ")
     }
 
-    /// CLIENT INFO omits these fields, since some libraries fail on them.
+    /// The traffic fields of CLIENT LIST. CLIENT INFO omits them, since some libraries fail on them.
     fileprivate var totals: String {
         "tot-net-in=\(connection.profile.receivedBytes) tot-net-out=\(connection.profile.sentBytes) tot-cmds=\(connection.profile.commandCount)"
     }

@@ -57,16 +57,16 @@ struct ConnectionCommands {
     let transaction: ClientTransaction
     let pipeline: Pipeline
     let usage: UsageRecorder
-    let pubSub: PubSubExecutor
+    /// Nil if the client has never used publish and subscribe.
+    let pubSub: PubSubExecutor?
     let authenticator: Authenticator
 
-    /// The newest Redis version that has no form of these commands which is missing here, for clients that
-    /// look at it.
+    /// The version reported to clients: the newest Redis of which the supported commands lack no form.
     static let compatibleVersion = "7.2.0"
 
     fileprivate func ping(_ command: ParsedCommand) {
         guard command.count <= 2 else { return pipeline.reply(.wrongArity("ping")) }
-        guard !pubSub.isRestricted else { return pubSub.pong(command) }
+        if let pubSub, pubSub.isRestricted { return pubSub.pong(command) }
         if command.count == 2 {
             pipeline.reply { $0.bulk(command[1]) }
         } else {
@@ -75,7 +75,7 @@ struct ConnectionCommands {
     }
 
     fileprivate func reset() {
-        pubSub.reset()
+        pubSub?.reset()
         pipeline.replies.version = .two
         transaction.reset()
         keyspace.database = .zero
@@ -99,7 +99,7 @@ struct ConnectionCommands {
 
     // MARK: Greeting
 
-    /// Changes nothing unless all arguments are valid.
+    /// Runs HELLO, which changes nothing unless all arguments are valid.
     fileprivate func greet(_ command: ParsedCommand) {
         func refuse(_ message: String) { pipeline.reply(DatabaseError(.invalidRequest, message)) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }
@@ -173,12 +173,11 @@ struct ConnectionCommands {
 
     // MARK: Password
 
-    /// Libraries send a configured user even where no password is needed, so only a password without a user is an
-    /// error there.
+    /// Runs AUTH. Libraries send a user even where no password is needed, so only a password without a user is an error there.
     fileprivate func authenticate(_ command: ParsedCommand) {
         guard command.count <= 3 else { return pipeline.reply(.syntax) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }
-        if command.count == 2, case .welcome = router.access.claim(User.defaultName) {
+        if command.count == 2, case .accepted = router.access.claim(User.defaultName) {
             return pipeline.reply {
                 $0.error(
                     "ERR",
@@ -197,6 +196,7 @@ extension ClientSession {
     fileprivate var connectionCommands: ConnectionCommands {
         ConnectionCommands(
             router: router, connection: connection, keyspace: keyspace, transaction: transaction,
-            pipeline: pipeline, usage: usage, pubSub: pubSub, authenticator: authenticator)
+            pipeline: pipeline, usage: usage, pubSub: executors.existing.pubSub,
+            authenticator: authenticator)
     }
 }

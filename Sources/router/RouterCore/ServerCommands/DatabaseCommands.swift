@@ -10,19 +10,19 @@ final class DatabaseCommands {
         .init(
             name: "select", arity: 2, group: .connection, access: .nothing, syntax: "index",
             summary: "select a database, from 0 to \(DatabaseID.count - 1)"
-        ) { $0.databases.select($1) },
+        ) { $0.executors.databases.select($1) },
         .init(
             name: "flushdb", arity: -1, group: .server, access: .everywhere(.drop), isBarrier: true,
             syntax: "[ASYNC|SYNC]",
             summary: "delete the keys of the selected database, except tables",
             traits: CommandTraits(operationClass: .table)
-        ) { $0.databases.flush([$0.keyspace.database], $1) },
+        ) { $0.executors.databases.flush([$0.keyspace.database], $1) },
         .init(
             name: "flushall", arity: -1, group: .server, access: .everywhere(.drop),
             isBarrier: true,
             syntax: "[ASYNC|SYNC]", summary: "delete the keys of all databases, except tables",
             traits: CommandTraits(operationClass: .table)
-        ) { $0.databases.flush(DatabaseID.all, $1) },
+        ) { $0.executors.databases.flush(DatabaseID.all, $1) },
     ]
 
     static let spansDatabases = DatabaseError(
@@ -90,7 +90,7 @@ final class DatabaseCommands {
 
     // MARK: Hash slots
 
-    /// False after an error reply.
+    /// Whether the keys share a hash slot, where the database is sharded. If not, this replies with an error.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil,
             keyspace.isSharded
@@ -98,7 +98,7 @@ final class DatabaseCommands {
         return admits(Self.slots(of: command, id))
     }
 
-    /// For EXEC. False after an error reply, which ends the transaction.
+    /// Whether the keys of EXEC share a database and, if it is sharded, a hash slot. If not, this fails the transaction.
     func admitsTransaction() -> Bool {
         let watched = transaction.watched
         guard watched.allSatisfy({ $0.database == keyspace.database }) else {
@@ -178,9 +178,7 @@ final class DatabaseCommands {
         else { return fail(remaining, destination, error) }
         // The controller ends a long wait as soon as no shard is moving, and the next move may begin soon.
         let delay = router.now - sentAt < Self.retryDelay ? Self.retryDelay : .zero
-        router.host.schedule(after: delay) { [weak self] in
-            guard let self, pipeline.isWaiting(for: destination) else { return }
-            router.tick()
+        pipeline.schedule(after: delay, for: destination) { [unowned self] in
             // Another attempt could delete keys that were written after the client gave up.
             guard !pipeline.hasInputEnded else { return fail(remaining, destination, error) }
             flushFirst(of: remaining, destination)

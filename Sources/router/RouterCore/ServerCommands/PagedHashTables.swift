@@ -24,10 +24,10 @@ final class PagedHashTables {
     }
 
     func mayExist(_ name: UnsafeRawBufferPointer) -> Bool {
-        keyspace.database.hasTables && evaluation.takesHashes && Limits.isValidTableName(name)
+        keyspace.database.hasTables && evaluation.canReadPages && Limits.isValidTableName(name)
     }
 
-    /// For the deferred barrier in `slot`, which fails with `refusal` if there is no such hash.
+    /// Checks that the key is such a hash, on behalf of the deferred barrier in `slot`. Otherwise `completion` gets `refusal`.
     func find(
         _ name: Bytes, slot: UInt32, otherwise refusal: DatabaseError,
         _ completion: @escaping Completion

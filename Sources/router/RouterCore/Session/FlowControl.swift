@@ -15,9 +15,9 @@ public struct FlowControl {
     static let unreadBytesMax = 128 << 20
     static let totalUnreadBytesMax = 512 << 20
     /// A paused client that reads nothing for this long is taken to be blocked in sending.
-    static let readerPatience = Nanoseconds.milliseconds(100)
+    static let readerTimeout = Nanoseconds.milliseconds(100)
     /// At the higher limit a client may merely be on a slow network, so errors start only after this long.
-    private static let refusalPatience = Nanoseconds.seconds(5)
+    private static let refusalDelay = Nanoseconds.seconds(5)
     /// Commands in flight, and the estimated bytes of their requests and replies. Reading resumes at half of each.
     private static let slotsMax = 1_024
     private static let weightMax = 4 << 20
@@ -34,9 +34,9 @@ public struct FlowControl {
 
     private enum Reader {
         case prompt
-        /// Sends everything before it reads.
+        /// The client sends its whole pipeline before it reads.
         case late
-        /// Its commands are refused until it reads.
+        /// The client reads nothing, so its commands are refused until it does.
         case stuck
     }
 
@@ -56,7 +56,7 @@ public struct FlowControl {
 
     mutating func beginCommand(byteCount: Int) { commandBytes = byteCount }
 
-    /// The weight of the running command, if its reply has that many values.
+    /// Estimates the bytes of the running command and its reply, if that has this many values.
     func weight(values: Int) -> Int {
         let replyBytes = values * valueBytes
         return commandBytes + replyBytes
@@ -90,7 +90,7 @@ public struct FlowControl {
 
     mutating func didWrite(unread: Int) { unreadBound = unread }
 
-    /// `isRouterFull`: all clients together exceed `totalUnreadBytesMax`.
+    /// Whether reading must pause. `isRouterFull` means that all clients together exceed `totalUnreadBytesMax`.
     func mustPause(unread: Int, isRouterFull: Bool) -> Bool {
         switch reader {
         case .prompt: unread > Self.unreadBytesHigh
@@ -99,7 +99,7 @@ public struct FlowControl {
         }
     }
 
-    /// Returns true if the caller must call `endWatch` after `readerPatience`.
+    /// Returns true if the caller must call `endWatch` after `readerTimeout`.
     mutating func beginWatch(writtenBytes: Int, now: Instant) -> Bool {
         guard !isWatchingReader else { return false }
         isWatchingReader = true
@@ -113,7 +113,7 @@ public struct FlowControl {
         guard isPaused, writtenBytes == progress.bytes else { return }
         if reader == .prompt {
             reader = .late
-        } else if now - progress.at >= Self.refusalPatience {
+        } else if now - progress.at >= Self.refusalDelay {
             reader = .stuck
         }
     }

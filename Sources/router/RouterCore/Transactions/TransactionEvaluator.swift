@@ -60,7 +60,7 @@ final class TransactionEvaluator {
         destination.part == ProgramSender.part && pending?.stage == .sent
     }
 
-    /// For when all slots are dropped.
+    /// Forgets the transaction. Call when all slots are dropped.
     func reset() { pending = nil }
 
     // MARK: Planning
@@ -106,7 +106,12 @@ final class TransactionEvaluator {
         var program = programSender.program(of: batch)
         program.isTransaction = true
         program.requiresPagedHash = pending.need == .records
-        if pending.need != .required { program.tableNames = pending.tableNames }
+        if pending.need == .required {
+            // Such a transaction cannot use a table, so it must not turn its hashes into tables.
+            program.convertsHashes = false
+        } else {
+            program.tableNames = pending.tableNames
+        }
         program.watched = transaction.watched.map {
             Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
         }
@@ -135,7 +140,7 @@ final class TransactionEvaluator {
         plans.submit(plan, destination)
     }
 
-    /// For a program within a plan. EXEC itself is not charged, and the operations on tables have been.
+    /// Charges quotas for a program within a plan. EXEC itself is not charged, and the operations on tables already were.
     private func charge(_ charge: QuotaCharge) {
         guard router.quotas.hasQuotas, let route = programSender.route(of: nil) else { return }
         usage.chargeQuotas(charge, table: route.table)
@@ -195,7 +200,7 @@ final class TransactionEvaluator {
                 message.payload, to: message.channel, isSharded: message.isSharded,
                 slot: message.slot)
         }
-        programSender.publish(result.messages)
+        programSender.didCommit(result)
         for (command, reply) in zip(pending.commands, result.replies) {
             programSender.finish(command, with: reply, chargedSlot: pending.commands.first?.slot)
         }

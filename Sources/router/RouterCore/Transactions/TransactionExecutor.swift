@@ -21,7 +21,7 @@ extension CommandTable {
             summary: "run the queued commands atomically", afterMulti: .run,
             traits: CommandTraits(handler: .transaction)
         ) { session, command in
-            session.transactions.execute(command) { session.execute($0) }
+            session.executors.transactions.execute(command) { session.execute($0) }
         },
         .init(
             name: "discard", arity: 1, group: .transactions, access: .nothing,
@@ -41,7 +41,7 @@ extension CommandTable {
             summary: "abort the next EXEC if one of the keys changes",
             afterMulti: .reject("WATCH inside MULTI is not allowed"),
             traits: CommandTraits(handler: .watch, usesRecords: true, typeRules: (.accept, .reject))
-        ) { $0.transactions.watch($1) },
+        ) { $0.executors.transactions.watch($1) },
         .init(
             name: "unwatch", arity: 1, group: .transactions, access: .nothing,
             summary: "stop watching all keys"
@@ -153,7 +153,7 @@ final class TransactionExecutor {
             }
         }
         guard router.hasPlainKeys || transaction.count == 0 else {
-            tableWaiter.refuseLevel(command)
+            tableWaiter.refuseAtVersion1(command)
             if pipeline.mode != .waitingForTable { transaction.reset() }
             return
         }
@@ -203,7 +203,7 @@ final class TransactionExecutor {
         let isDivisible = !isEvaluated && plan.isDivisible(in: router.core.map)
         if isDivisible, !plan.isComplete { return pipeline.abortTransaction(.transactionTooLarge) }
         if plan.route != nil, plan.obstacle == nil || isDivisible {
-            for (charge, table) in transaction.takeRequestCharges() {
+            for (charge, table) in transaction.charges.takeRequests() {
                 usage.chargeQuotas(charge, table: table)
             }
         }

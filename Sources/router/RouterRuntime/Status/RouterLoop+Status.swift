@@ -38,7 +38,7 @@ extension RouterLoop {
         }
         return RouterReadiness(
             map: router.core.map, links: links,
-            reachesActiveController: controllers.hearsActiveController)
+            reachesActiveController: controllers.hasActiveController)
     }
 
     func publishStatus() {
@@ -66,7 +66,7 @@ extension RouterLoop {
                 pendingBytes: router.core.pendingBytes + router.quorum.pendingBytes,
                 groupsUnroutable: unroutable.count,
                 links: nodes.sorted { $0.key < $1.key }.map { id, client in
-                    RouterSnapshot.NodePicture(
+                    RouterSnapshot.NodeConnection(
                         node: id, name: router.core.map.nodes[id]?.name ?? "\(id)",
                         isOpen: client.isOpen, unsentBytes: client.unsentBytes)
                 }, slow: router.slowLog.entries))
@@ -74,7 +74,7 @@ extension RouterLoop {
 
     static let usageInterval = Nanoseconds.seconds(5)
 
-    /// Takes what clients have used lately into the books, and to the history of load.
+    /// Publishes the recent usage on the status pages, and sends it to the controller's load history.
     func publishUsage() {
         controllers.send(router.meter.takeReport())
         router.reportUsage()

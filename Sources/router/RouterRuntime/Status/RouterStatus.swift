@@ -6,9 +6,9 @@ import RouterCore
 import ShardCore
 import Synchronization
 
-/// A router's state at one moment.
+/// A copy of the router's state, for other threads.
 struct RouterSnapshot: Sendable {
-    /// Why it is not ready; empty when it is.
+    /// The reasons why the router is not ready; empty if it is.
     var problems: [String] = ["starting"]
     var statistics = RouterStatistics()
     var core = RouterCounters()
@@ -22,19 +22,19 @@ struct RouterSnapshot: Sendable {
     var pendingBytes = 0
     /// Groups without a known leader, or without a connection to it.
     var groupsUnroutable = 0
-    /// By node, in order.
-    var links: [NodePicture] = []
+    /// The connections to nodes, in order of node ID.
+    var links: [NodeConnection] = []
     /// The last slow commands.
     var slow: [SlowLog.Entry] = []
 
-    struct NodePicture: Sendable {
+    struct NodeConnection: Sendable {
         var node: NodeID
         var name: String
         var isOpen: Bool
         var unsentBytes: Int
     }
 
-    /// What the problem begins with of a router that lacks a certificate.
+    /// The prefix of the problem that a router reports while it lacks a certificate.
     static let waitsForAdmission = "waiting to join the cluster: "
 
     /// One line for `systemctl status`.

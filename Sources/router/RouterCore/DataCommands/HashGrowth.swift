@@ -1,27 +1,29 @@
-// Converts large inline hashes to tables where they cannot have pages: below format version 6, with
-// `hashes.convert`, or while `_keys` is split.
-
 import KVBase
 
+/// Decides when a large inline hash becomes a table. That applies where hashes cannot have pages: with `hashes.convert`,
+/// while `_keys` is split, and below format version 6.
 struct HashGrowth {
     private enum Stage: Equatable {
-        /// It may yet get a TTL, as cached objects do, and is not converted then.
+        /// The hash is large but not yet converted, since it may still get a TTL, as cached objects do.
         case large(since: Instant)
-        /// A controller makes the table.
+        /// A controller has been asked to convert the hash.
         case asked
-        /// It is not converted before then, and writes do not wait.
+        /// The conversion failed. It is not retried before this time, and writes do not wait for it.
         case refused(until: Instant)
     }
 
     private struct Hash {
         var stage: Stage
-        /// Written to it since it was large.
+        /// The bytes written to the hash since it became large.
         var byteCount = 0
     }
 
-    /// A large hash is converted after this time, or after `patientBytes` more have been written to it.
-    private static let patience = Nanoseconds.seconds(1)
-    private static let patientBytes = 64 << 10
+    /// The bytes of writes that one client may have in flight. Those of several clients, plus what `admits` allows, must fit
+    /// into a record.
+    static let burstBytesMax = 128 << 10
+    /// A large hash is converted after this time, or after `conversionBytes` more have been written to it.
+    private static let conversionDelay = Nanoseconds.seconds(1)
+    private static let conversionBytes = 64 << 10
     /// Writes to a large hash beyond this many bytes wait for its table.
     private static let byteCountMax = 256 << 10
     /// How long a failed conversion is not retried, and how long a hash counts as large.
@@ -33,14 +35,16 @@ struct HashGrowth {
     private var sweptAt = Instant.origin
     private var lastError: DatabaseError?
 
-    /// An update has left the hash large, and without a deadline. `isNew`: there was none of the name before. True: a
-    /// controller is to be asked for a table.
+    /// Records that an update has left the hash large and without a TTL. `isNew` means that the update created the
+    /// hash. Returns true if the caller must ask a controller to convert it.
     mutating func recordLarge(_ name: Bytes, isNew: Bool, now: Instant) -> Bool {
         switch hashes[name]?.stage {
         case .asked: return false
         case .refused(let end) where now < end: return false
         case .large(let start) where !isNew:
-            guard now - start >= Self.patience || hashes[name]!.byteCount >= Self.patientBytes
+            guard
+                now - start >= Self.conversionDelay
+                    || hashes[name]!.byteCount >= Self.conversionBytes
             else { return false }
             hashes[name]!.stage = .asked
             return true
@@ -54,7 +58,7 @@ struct HashGrowth {
 
     /// Entries are not evicted early, since among many hashes none would then stay long enough to be converted.
     private mutating func hasSpace(now: Instant) -> Bool {
-        if hashes.count >= Self.hashesMax, now - sweptAt >= Self.patience {
+        if hashes.count >= Self.hashesMax, now - sweptAt >= Self.conversionDelay {
             sweptAt = now
             hashes = hashes.filter { _, hash in
                 switch hash.stage {
@@ -91,8 +95,7 @@ struct HashGrowth {
 }
 
 extension Router {
-    /// An update has left an inline hash large, or made it so: it becomes a table if it stays
-    /// large. No command waits for that.
+    /// Records that an update has left an inline hash large. The hash is converted in the background if it stays large.
     func recordLargeHash(_ name: Bytes, isNew: Bool) {
         // The response may predate the hash's conversion.
         let canGrow = name.withUnsafeBytes {
