@@ -81,41 +81,27 @@ public struct ReadingNotes: Hashable, Sendable {
                 "rows skipped above the header: \(rowsAboveHeader)")
         }
         if emptyRows > 0 { sentences.append("empty rows skipped: \(emptyRows)") }
-        if otherBeginnings.count > 0 {
-            sentences.append(
-                "rows that look like the beginning of another file, imported as records:"
-                    + " \(otherBeginnings.count), first in line \(otherBeginnings.line)")
+        func add(_ tally: Tally, _ what: String, _ remedy: String = "") {
+            guard tally.count > 0 else { return }
+            sentences.append("\(what): \(tally.count), first in line \(tally.line)\(remedy)")
         }
-        if spacedFields.count > 0 {
-            sentences.append(
-                "fields with leading or trailing spaces, which are kept: \(spacedFields.count),"
-                    + " first in line \(spacedFields.line); --trim removes them")
-        }
-        if looseAccents.count > 0 {
-            sentences.append(
-                "keys with combining accents, which differ from their precomposed forms:"
-                    + " \(looseAccents.count), first in line \(looseAccents.line)")
-        }
-        if markedFields.count > 0 {
-            sentences.append(
-                "fields that are read as bytes because they begin with data:;base64, : "
-                    + "\(markedFields.count), first in line \(markedFields.line)")
-        }
-        if removedQuotes.count > 0 {
-            sentences.append(
-                "rows with quotes around a field, which are removed: \(removedQuotes.count),"
-                    + " first in line \(removedQuotes.line); --quoting none keeps them")
-        }
-        if joinedRows.count > 0 {
-            sentences.append(
-                "quoted fields that contain lines that look like rows: \(joinedRows.count),"
-                    + " first in line \(joinedRows.line); --quoting none reads them as rows")
-        }
-        if escapedFields.count > 0 {
-            sentences.append(
-                "fields with a leading apostrophe, which is kept: \(escapedFields.count),"
-                    + " first in line \(escapedFields.line); --spreadsheet removes it")
-        }
+        add(
+            otherBeginnings,
+            "rows that look like the beginning of another file, imported as records")
+        add(
+            spacedFields, "fields with leading or trailing spaces, which are kept",
+            "; --trim removes them")
+        add(looseAccents, "keys with combining accents, which differ from their precomposed forms")
+        add(markedFields, "fields that are read as bytes because they begin with data:;base64, ")
+        add(
+            removedQuotes, "rows with quotes around a field, which are removed",
+            "; --quoting none keeps them")
+        add(
+            joinedRows, "quoted fields that contain lines that look like rows",
+            "; --quoting none reads them as rows")
+        add(
+            escapedFields, "fields with a leading apostrophe, which is kept",
+            "; --spreadsheet removes it")
         return sentences
     }
 }

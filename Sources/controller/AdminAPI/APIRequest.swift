@@ -7,7 +7,8 @@ public enum API {}
 
 /// One call of the admin API. The stored properties are its arguments; optional ones may be omitted.
 public protocol APIRequest: Codable, Sendable {
-    associatedtype Response: Codable & Sendable
+    /// A call that declares no response returns an empty object.
+    associatedtype Response: Codable & Sendable = NothingView
 
     static var endpoint: Endpoint { get }
     /// Other accepted names of required arguments, each with the name that it stands for.
@@ -26,7 +27,7 @@ extension APIRequest {
 
 /// A call with the effect `plans`. Given the argument `dryRun`, it responds with a `Plan` instead.
 public protocol PlannableRequest: APIRequest {
-    associatedtype Plan: Codable & Sendable
+    associatedtype Plan: Codable & Sendable = PlanDocument
 }
 
 /// The name of a call and the policy that the controller applies before it runs the handler.

@@ -1,5 +1,7 @@
 // The declaration of a command: name, arguments, flags, examples and handler.
 
+import AdminAPI
+
 /// A flag of a command. Without `value` it is a switch.
 struct Flag {
     /// Without the dashes.
@@ -80,7 +82,18 @@ struct Command: Sendable {
     var replacedBy: String?
     /// The values of flags that a former name stands for.
     var impliedFlags: [String: String] = [:]
-    var run: @Sendable (Invocation) throws(Failure) -> ExitCode
+    var run: Handler
+
+    typealias Handler = @Sendable (Invocation) throws(Failure) -> ExitCode
+
+    /// Returns the handler of a command that only sends `request` and prints the response.
+    static func showing<Request: APIRequest>(
+        _ request: Request, _ render: @escaping @Sendable (Request.Response, Palette) -> [String]
+    ) -> Handler {
+        { (invocation) throws(Failure) in
+            try invocation.output.show(request, from: Cluster(invocation), render)
+        }
+    }
 
     var name: String { path.joined(separator: " ") }
 

@@ -73,9 +73,8 @@ enum Completion {
 
     /// Has a short timeout, so that an unreachable cluster does not block the shell.
     private static func cluster(namedBy words: [String], _ command: Command) -> Cluster? {
-        let open = Command(path: command.path, summary: "", flags: command.flags, examples: []) {
-            (_) throws(Failure) in .ok
-        }
+        var open = command
+        open.positionals = []
         let flags = words.prefix { $0 != "--" }.enumerated().filter { index, word in
             word.hasPrefix("-") || (index > 0 && command.flag(words[index - 1])?.value != nil)
         }.map(\.element)

@@ -58,6 +58,21 @@ struct Invocation {
     /// All values given for `flag`, in order.
     func strings(_ flag: String) -> [String] { flags[flag] ?? [] }
 
+    /// The comma-separated parts of the last value given for `flag`.
+    func list(_ flag: String) -> [String] {
+        (string(flag) ?? "").split(separator: ",").map(String.init)
+    }
+
+    /// Throws a usage error with `message` unless `condition` holds.
+    func require(_ condition: Bool, _ message: @autoclosure () -> String) throws(Failure) {
+        if !condition { throw usage(message()) }
+    }
+
+    /// Throws a usage error if one of `flags` was given. Its message is that flag and `reason`.
+    func reject(_ flags: [String], _ reason: String) throws(Failure) {
+        if let flag = flags.first(where: has) { throw usage("--\(flag) \(reason)") }
+    }
+
     /// The value of `flag` as an integer; nil when it was not given.
     func int(_ flag: String, in range: ClosedRange<Int>) throws(Failure) -> Int? {
         guard let text = string(flag) else { return nil }

@@ -1,5 +1,6 @@
 // How a command ends: the exit codes scripts rely on, and a message for a person.
 
+import Glibc
 import KVBase
 import OperatorClient
 
@@ -31,8 +32,14 @@ struct Failure: Error {
         self.message = message
     }
 
-    /// For an admin request: no active controller responded.
-    var isOfNoController: Bool { [.unreachable, .unhealthy, .timeout].contains(code) }
+    /// Whether the cluster was unreachable, unavailable or too slow, so that a retry may succeed.
+    /// For an admin request it means that no active controller responded.
+    var isTransient: Bool { [.unreachable, .unhealthy, .timeout].contains(code) }
+
+    /// Describes the system call that has just failed: `what`, followed by the text of `errno`.
+    static func system(_ what: String, _ code: ExitCode = .failure) -> Failure {
+        Failure(code, "\(what): \(String(cString: strerror(errno)))")
+    }
 
     init(_ error: ClientError) {
         message = error.message
@@ -62,8 +69,10 @@ struct Failure: Error {
     }
 }
 
-/// Runs `body` and turns what a client library throws into a `Failure`.
-func failing<Result>(_ body: () throws(ClientError) -> Result) throws(Failure) -> Result {
+/// Evaluates a call of the client library, and converts its error to a `Failure`.
+func failing<Result>(_ body: @autoclosure () throws(ClientError) -> Result) throws(Failure)
+    -> Result
+{
     do throws(ClientError) {
         return try body()
     } catch {

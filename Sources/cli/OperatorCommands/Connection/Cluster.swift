@@ -44,21 +44,19 @@ struct Cluster {
     @discardableResult
     func call<Request: APIRequest>(_ request: Request) throws(Failure) -> APIReply<Request.Response>
     {
-        try failing { () throws(ClientError) in try controllers.call(request, deadline: deadline) }
+        try failing(controllers.call(request, deadline: deadline))
     }
 
     /// Sends `request` as a dry run.
     func plan<Request: PlannableRequest>(_ request: Request) throws(Failure) -> APIReply<
         Request.Plan
     > {
-        try failing { () throws(ClientError) in try controllers.plan(request, deadline: deadline) }
+        try failing(controllers.plan(request, deadline: deadline))
     }
 
     /// The undecoded response, for callers that only print or store it.
     func document(_ request: some APIRequest) throws(Failure) -> JSONValue {
-        try failing { () throws(ClientError) in
-            try controllers.document(request, deadline: deadline)
-        }
+        try failing(controllers.document(request, deadline: deadline))
     }
 
     /// As `call`, for a request that starts an operation. The controller turns it down as unavailable,
@@ -102,7 +100,7 @@ struct Cluster {
     /// Sends one Redis command, with the timeout of a request.
     @discardableResult
     func call(_ command: [Bytes], at router: RouterConnection) throws(Failure) -> RESPReply {
-        try failing { () throws(ClientError) in try router.call(command, deadline: deadline) }
+        try failing(router.call(command, deadline: deadline))
     }
 
     /// The name and admin address of every daemon in `status`.

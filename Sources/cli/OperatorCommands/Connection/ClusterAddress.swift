@@ -14,9 +14,7 @@ enum ClusterAddress {
 
     /// Reads the playground's file, and throws if it lists no controller.
     static func playground(_ directory: String) throws(Failure) -> PlaygroundFile {
-        let file = try failing { () throws(ClientError) in
-            try PlaygroundFile(directory: directory)
-        }
+        let file = try failing(PlaygroundFile(directory: directory))
         guard !file.controllers.isEmpty else {
             throw Failure(.refused, "the playground in \(directory) has no controller configured")
         }
@@ -72,7 +70,7 @@ enum ClusterAddress {
 
     static func clientIdentity(in directory: String?) throws(Failure) -> ClientIdentity? {
         try directory.map { (path) throws(Failure) in
-            try failing { () throws(ClientError) in try ClientIdentity(directory: path) }
+            try failing(ClientIdentity(directory: path))
         }
     }
 }

@@ -41,24 +41,16 @@ struct Contexts: Codable {
     func write() throws(Failure) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+        try Self.makeDirectory()
         do {
-            try Self.makeDirectory()
             try encoder.encode(self).write(to: URL(fileURLWithPath: Self.path), options: .atomic)
-        } catch let failure as Failure {
-            throw failure
         } catch {
             throw Failure(.failure, "cannot write \(Self.path): \(error)")
         }
     }
 
     static func makeDirectory() throws(Failure) {
-        do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true,
-                attributes: [.posixPermissions: 0o700])
-        } catch {
-            throw Failure(.failure, "cannot create \(directory): \(error)")
-        }
+        try LocalFiles.createDirectory(directory, attributes: [.posixPermissions: 0o700])
     }
 
     /// The context for these controllers, preferring the current one.

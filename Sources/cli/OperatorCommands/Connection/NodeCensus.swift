@@ -95,7 +95,7 @@ struct NodeCensus {
                 [
                     "name": .string(inventory.node.name),
                     "address": .string(inventory.node.rpcAddress),
-                    "replicas": .integer(Int64(inventory.replicas.count)), "error": .null,
+                    "replicas": .count(inventory.replicas.count), "error": .null,
                 ]
             }
                 + failures.map {

@@ -32,12 +32,7 @@ struct TableDescription {
 
     /// From the reply to KV.DESCRIBE.
     init(_ reply: RESPReply) throws(Failure) {
-        // Alternating names and values.
-        let fields = reply.elements ?? []
-        func field(_ name: String) -> String? {
-            stride(from: 0, to: fields.count - 1, by: 2).first { fields[$0].text == name }
-                .flatMap { fields[$0 + 1].text }
-        }
+        func field(_ name: String) -> String? { reply.member(name)?.text }
         guard let id = field("id") else {
             throw Failure(.failure, "protocol error: unexpected response from the router: \(reply)")
         }

@@ -24,3 +24,7 @@ struct Confirmation {
 extension Invocation {
     var confirmation: Confirmation { Confirmation(isGiven: has("yes")) }
 }
+
+extension Flag {
+    static let yes = Flag.toggle("yes", "do not ask for confirmation")
+}

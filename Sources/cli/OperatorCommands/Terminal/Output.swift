@@ -10,20 +10,25 @@ struct Output {
     var write: (String) -> Void = { Terminal.data($0) }
 
     /// `text` runs only if the output is not JSON.
-    func print(_ document: JSONValue, _ text: (Palette) -> [String]) {
+    @discardableResult
+    func print(_ document: JSONValue, _ text: (Palette) -> [String]) -> ExitCode {
         for line in isJSON ? [document.encoded(pretty: true)] : text(palette) { write(line) }
+        return .ok
     }
 
-    func print(_ document: JSONValue, line: String) { print(document) { _ in [line] } }
+    @discardableResult
+    func print(_ document: JSONValue, line: String) -> ExitCode { print(document) { _ in [line] } }
 
-    func print<Body>(_ reply: APIReply<Body>, _ render: (Body, Palette) -> [String]) {
+    @discardableResult
+    func print<Body>(_ reply: APIReply<Body>, _ render: (Body, Palette) -> [String]) -> ExitCode {
         print(reply.json) { render(reply.body, $0) }
     }
 
     /// Prints a document that kvctl has produced itself.
+    @discardableResult
     func print<Document: Encodable>(
         local document: Document, _ render: (Document, Palette) -> [String]
-    ) {
+    ) -> ExitCode {
         print(JSONValue(encoding: document)) { render(document, $0) }
     }
 
@@ -32,12 +37,8 @@ struct Output {
         _ request: Request, from cluster: Cluster,
         _ render: (Request.Response, Palette) -> [String]
     ) throws(Failure) -> ExitCode {
-        if isJSON {
-            write(try cluster.document(request).encoded(pretty: true))
-        } else {
-            print(try cluster.call(request), render)
-        }
-        return .ok
+        guard isJSON else { return print(try cluster.call(request), render) }
+        return print(try cluster.document(request)) { _ in [] }
     }
 
     /// Reports a change without a result: `message` goes to standard error, and JSON output gets `document`.
@@ -50,4 +51,16 @@ struct Output {
 
 extension Invocation {
     var output: Output { Output(isJSON: wantsJSON, palette: Palette(self)) }
+
+    /// Sends a request that has no result to print, and reports its success with `message`.
+    func change(_ request: some APIRequest, _ message: String) throws(Failure) -> ExitCode {
+        try Cluster(self).call(request)
+        return output.acknowledge(message)
+    }
+}
+
+extension JSONValue {
+    static func count(_ count: some BinaryInteger) -> JSONValue { .integer(Int64(count)) }
+    static func text(_ text: String?) -> JSONValue { text.map(JSONValue.string) ?? .null }
+    static func texts(_ texts: [String]) -> JSONValue { .array(texts.map(JSONValue.string)) }
 }

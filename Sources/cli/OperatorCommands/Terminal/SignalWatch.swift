@@ -23,4 +23,11 @@ struct SignalWatch {
         let signal = sigtimedwait(&set, nil, &time)
         return signal == SIGINT || signal == SIGTERM || signal == SIGHUP
     }
+
+    /// Waits `milliseconds`, and throws `message` as an interruption if a signal asks to stop.
+    func check(
+        after milliseconds: Int = 0, _ message: @autoclosure () -> String = "stopped"
+    ) throws(Failure) {
+        if waitForStop(milliseconds: milliseconds) { throw Failure(.interrupted, message()) }
+    }
 }

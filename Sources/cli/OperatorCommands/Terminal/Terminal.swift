@@ -138,9 +138,7 @@ enum Terminal {
             let count = descriptor < 0 ? -1 : Glibc.read(descriptor, &buffer, buffer.count)
             if count < 0, descriptor >= 0, errno == EINTR { continue }
             guard count >= 0 else {
-                let name = path == "-" ? "standard input" : path
-                throw Failure(
-                    .failure, "cannot read \(name): \(String(cString: strerror(errno)))")
+                throw .system("cannot read \(path == "-" ? "standard input" : path)")
             }
             if count == 0 { return bytes }
             bytes += buffer[..<count]

@@ -4,7 +4,8 @@ import KVBase
 
 /// A table whose columns are as wide as their widest cell. Cells may carry color.
 struct TextTable {
-    struct Column {
+    /// A string literal is a left-aligned column with that title.
+    struct Column: ExpressibleByStringLiteral {
         var title: String
         var isNumber = false
         /// A key may have a megabyte: `-o json` has it whole.
@@ -92,5 +93,20 @@ struct TextTable {
             out.unicodeScalars.append(scalar)
         }
         return out + "\u{1B}[0m"
+    }
+}
+
+extension TextTable.Column {
+    init(stringLiteral title: String) { self.init(title: title) }
+}
+
+extension Palette {
+    /// Returns the lines of a table that has one row of `cells` for each of `items`.
+    func table<Item>(
+        _ items: some Sequence<Item>, _ columns: [TextTable.Column], cells: (Item) -> [String]
+    ) -> [String] {
+        var table = TextTable(columns)
+        for item in items { table.add(cells(item)) }
+        return table.lines(self)
     }
 }

@@ -4,7 +4,6 @@ import SecurityCore
 
 extension API {
     public struct CreateAPIToken: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "api-token.create", .admin, .changes, "Register an API token by its SHA-256 hash")
         public var name: String
@@ -30,7 +29,6 @@ extension API {
     }
 
     public struct RevokeAPIToken: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "api-token.revoke", .admin, .changes, "Revoke an API token")
         public var name: String

@@ -71,6 +71,13 @@ public struct AuditedCommandView: Codable, Sendable {
     }
 }
 
+extension AuditedCommandView {
+    /// The values of `outcome`.
+    public enum Outcome: String, Sendable { case done, refused, unknown }
+
+    public var knownOutcome: Outcome? { Outcome(rawValue: outcome) }
+}
+
 public struct AuditVerdictView: Codable, Sendable {
     /// The oldest and newest retained entries; `last` is below `first` if the log is empty.
     public var first: UInt64

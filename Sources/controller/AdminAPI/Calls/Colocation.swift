@@ -4,7 +4,6 @@ import SecurityCore
 
 extension API {
     public struct ColocateTables: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "table.colocate", .operator, .changes, "Move tables into one group, and keep them there"
         )
@@ -15,7 +14,6 @@ extension API {
     }
 
     public struct ReleaseTables: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "table.release", .operator, .changes,
             "Let the rules split and move colocated tables again")
@@ -26,7 +24,6 @@ extension API {
     }
 
     public struct SetTable: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "table.set", .operator, .changes, "Change an option of a table")
 

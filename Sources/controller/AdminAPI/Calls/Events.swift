@@ -27,13 +27,11 @@ extension API {
         public var limit: Int?
 
         public init(
-            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
-            operation: UInt32? = nil, since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil
+            table: String? = nil, node: String? = nil, operation: UInt32? = nil,
+            since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil
         ) {
             self.table = table
             self.node = node
-            self.group = group
-            self.shard = shard
             self.operation = operation
             self.since = since
             self.until = until
@@ -62,14 +60,12 @@ extension API {
         public var steps: Bool?
 
         public init(
-            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
-            operation: UInt32? = nil, since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil,
-            kind: String? = nil, words: String? = nil, steps: Bool? = nil
+            table: String? = nil, node: String? = nil, operation: UInt32? = nil,
+            since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil, kind: String? = nil,
+            words: String? = nil, steps: Bool? = nil
         ) {
             self.table = table
             self.node = node
-            self.group = group
-            self.shard = shard
             self.operation = operation
             self.since = since
             self.until = until
@@ -93,15 +89,7 @@ extension API {
         public var since: UInt64
         public var limit: Int?
 
-        public init(
-            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
-            operation: UInt32? = nil, since: UInt64, limit: Int? = nil
-        ) {
-            self.table = table
-            self.node = node
-            self.group = group
-            self.shard = shard
-            self.operation = operation
+        public init(since: UInt64, limit: Int? = nil) {
             self.since = since
             self.limit = limit
         }
@@ -189,17 +177,15 @@ public struct DifferenceView: Codable, Sendable {
     public var groups: [UInt32] = []
 
     public init(
-        kind: String, what: String, then: String, now: String, at: UInt64, setting: String? = nil,
-        table: String? = nil, shard: UInt32? = nil, nodes: [String] = [], groups: [UInt32] = []
+        kind: String, what: String, then: String, now: String, at: UInt64, table: String? = nil,
+        nodes: [String] = [], groups: [UInt32] = []
     ) {
         self.kind = kind
         self.what = what
         self.then = then
         self.now = now
         self.at = at
-        self.setting = setting
         self.table = table
-        self.shard = shard
         self.nodes = nodes
         self.groups = groups
     }

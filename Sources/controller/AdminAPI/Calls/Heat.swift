@@ -21,17 +21,14 @@ extension API {
         public var columns: Int?
 
         public init(
-            table: String? = nil, by: String? = nil, node: String? = nil, name: String? = nil,
-            since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil, columns: Int? = nil
+            node: String? = nil, name: String? = nil, since: UInt64? = nil, until: UInt64? = nil,
+            limit: Int? = nil
         ) {
-            self.table = table
-            self.by = by
             self.node = node
             self.name = name
             self.since = since
             self.until = until
             self.limit = limit
-            self.columns = columns
         }
     }
 

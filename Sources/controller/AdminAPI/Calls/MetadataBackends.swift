@@ -16,10 +16,8 @@ extension API {
         public var endpoints: [String]?
         public var prefix: String?
 
-        public init(to: String, endpoints: [String]? = nil, prefix: String? = nil) {
+        public init(to: String) {
             self.to = to
-            self.endpoints = endpoints
-            self.prefix = prefix
         }
     }
 

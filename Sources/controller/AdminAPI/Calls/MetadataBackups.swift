@@ -93,18 +93,12 @@ public struct BackupJobView<Output: Codable & Sendable>: Codable, Sendable {
     /// Present once it is done.
     public var result: Output?
 
-    public init(
-        job: UInt64, verb: String, state: String, done: Int, total: Int, code: String? = nil,
-        message: String? = nil, result: Output? = nil
-    ) {
+    public init(job: UInt64, verb: String, state: String, done: Int, total: Int) {
         self.job = job
         self.verb = verb
         self.state = state
         self.done = done
         self.total = total
-        self.code = code
-        self.message = message
-        self.result = result
     }
 }
 

@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct SetNodeWeight: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.weight", .operator, .changes, "Set a node's share of load and replicas")
 
@@ -27,7 +26,6 @@ extension API {
     }
 
     public struct MakeSpare: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.spare", .operator, .changes, "Move an empty node to the spare pool")
 
@@ -39,7 +37,6 @@ extension API {
     }
 
     public struct EndSpare: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.spare.end", .operator, .changes, "Take a node out of the spare pool")
 
@@ -51,7 +48,6 @@ extension API {
     }
 
     public struct BeginMaintenance: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.maintenance", .operator, .changes,
             "Move leaders off a node and suspend its repair")
@@ -66,7 +62,6 @@ extension API {
     }
 
     public struct EndMaintenance: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.maintenance.end", .operator, .changes, "End a node's maintenance")
 
@@ -78,7 +73,6 @@ extension API {
     }
 
     public struct EndProbation: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.probation.end", .operator, .changes, "End a node's probation")
 
@@ -90,7 +84,6 @@ extension API {
     }
 
     public struct RemoveNode: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.remove", .operator, .changes, "Remove an empty, stopped node from the cluster")
 

@@ -73,7 +73,6 @@ extension API {
 
     public struct ApplyProposal: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "ops.apply", .operator, .plans, "Start an operation that a rule proposed")
 
@@ -153,12 +152,8 @@ public struct OperationView: Codable, Sendable {
         id: UInt32, kind: String, step: String, finished: Bool, origin: String, reason: String,
         outcome: String, note: String, parent: UInt32? = nil, group: UInt32? = nil,
         from: String? = nil, to: String? = nil, work: WorkView? = nil, paused: Bool,
-        cancelled: Bool, bytesDone: UInt64? = nil, bytesTotal: UInt64? = nil,
-        recordsDone: UInt64? = nil, bytesPerSecond: Nullable<UInt64> = Nullable(nil),
-        secondsLeft: Nullable<UInt64> = Nullable(nil),
-        millisecondsLeft: Nullable<UInt64> = Nullable(nil), throttled: Bool? = nil, percent: Int,
-        lag: UInt64? = nil, startedAt: UInt64, changedAt: UInt64, endedAt: UInt64? = nil,
-        formerCopy: FormerCopyView? = nil, restore: RestoreView? = nil, undo: String? = nil
+        cancelled: Bool, percent: Int, startedAt: UInt64, changedAt: UInt64, endedAt: UInt64? = nil,
+        formerCopy: FormerCopyView? = nil
     ) {
         self.id = id
         self.kind = kind
@@ -175,22 +170,22 @@ public struct OperationView: Codable, Sendable {
         self.work = work
         self.paused = paused
         self.cancelled = cancelled
-        self.bytesDone = bytesDone
-        self.bytesTotal = bytesTotal
-        self.recordsDone = recordsDone
-        self.bytesPerSecond = bytesPerSecond
-        self.secondsLeft = secondsLeft
-        self.millisecondsLeft = millisecondsLeft
-        self.throttled = throttled
         self.percent = percent
-        self.lag = lag
         self.startedAt = startedAt
         self.changedAt = changedAt
         self.endedAt = endedAt
         self.formerCopy = formerCopy
-        self.restore = restore
-        self.undo = undo
     }
+}
+
+extension OperationView {
+    /// The steps that clients act on. The raw values are those of `step`, and never change.
+    public enum Step: String, CaseIterable, Sendable {
+        case proposed, copying, catchingUp, moving, verifying, done, failed, cancelled
+    }
+
+    /// The typed form of `step`. It is nil for other steps, including those of later releases.
+    public var knownStep: Step? { Step(rawValue: step) }
 }
 
 public struct RestoreView: Codable, Sendable {

@@ -5,7 +5,6 @@ import SecurityCore
 extension API {
     public struct Replace: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "replace", .operator, .plans, "Replace a node's replicas, in one group or in all")
 
@@ -26,7 +25,6 @@ extension API {
 
     public struct AddReplica: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "replica.add", .operator, .plans, "Add a replica to an under-replicated group")
 
@@ -44,7 +42,6 @@ extension API {
 
     public struct RecoverGroup: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "group.revive", .admin, .plans,
             "Recover a group from permanent quorum loss; may lose writes")
@@ -74,7 +71,6 @@ extension API {
 
     public struct Drain: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "drain", .operator, .plans, "Move all replicas off a node")
 
@@ -99,7 +95,6 @@ extension API {
 
     public struct TransferLeader: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "transfer", .operator, .plans, "Transfer a group's leadership to another of its nodes")
 
@@ -114,7 +109,6 @@ extension API {
 
     public struct Rebalance: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "rebalance", .operator, .plans, "Balance replicas, load, data and leaders")
 
@@ -123,7 +117,6 @@ extension API {
 
     public struct Split: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "split", .operator, .plans, "Split a shard and move one half")
 
@@ -153,7 +146,6 @@ extension API {
 
     public struct Move: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "move", .operator, .plans, "Move a shard to another group")
 
@@ -175,7 +167,6 @@ extension API {
 
     public struct Merge: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "merge", .operator, .plans, "Merge a shard with the next shard of its table")
 

@@ -143,13 +143,10 @@ public struct PlanBasis: Codable, Hashable, Sendable {
     /// The placements chosen for new replicas.
     public var places: [Place] = []
 
-    public init(
-        cluster: String, shards: [ShardState] = [], groups: [GroupState] = [], places: [Place] = []
-    ) {
+    public init(cluster: String, shards: [ShardState] = [], groups: [GroupState] = []) {
         self.cluster = cluster
         self.shards = shards
         self.groups = groups
-        self.places = places
     }
 }
 

@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct SetQuota: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "quota.set", .operator, .changes, "Set the rate limits of a user or table")
 
@@ -32,7 +31,6 @@ extension API {
     }
 
     public struct RemoveQuota: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "quota.remove", .operator, .changes, "Remove the rate limits of a user or table")
 

@@ -77,7 +77,6 @@ extension API {
     }
 
     public struct SupplyRestoreSecrets: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "cluster.restore.secrets", .admin, .reads,
             "Renew the credentials and keys of running restores, which a failover discards")
@@ -92,7 +91,6 @@ extension API {
     }
 
     public struct RestoreRevocations: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "cluster.restore.revocations", .admin, .changes,
             "Apply the certificate revocations of a lost cluster", isInternal: true)

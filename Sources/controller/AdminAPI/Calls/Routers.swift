@@ -4,7 +4,6 @@ import SecurityCore
 
 extension API {
     public struct RemoveRouter: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "router.remove", .operator, .changes,
             "Remove a router that is down or stopped from the cluster")

@@ -17,17 +17,8 @@ extension API {
         public var shard: UInt32?
         public var operation: UInt32?
 
-        public init(
-            name: String, words: String? = nil, table: String? = nil, node: String? = nil,
-            group: UInt32? = nil, shard: UInt32? = nil, operation: UInt32? = nil
-        ) {
+        public init(name: String) {
             self.name = name
-            self.words = words
-            self.table = table
-            self.node = node
-            self.group = group
-            self.shard = shard
-            self.operation = operation
         }
     }
 }
@@ -61,16 +52,11 @@ public struct RunbookView: Codable, Sendable {
         /// Present for mitigation commands whose progress the controller can tell.
         public var step: StepView?
 
-        public init(
-            kind: String, text: String, comment: String? = nil, example: String? = nil,
-            words: [String]? = nil, step: StepView? = nil
-        ) {
+        public init(kind: String, text: String, comment: String? = nil, words: [String]? = nil) {
             self.kind = kind
             self.text = text
             self.comment = comment
-            self.example = example
             self.words = words
-            self.step = step
         }
     }
 
@@ -88,14 +74,13 @@ public struct RunbookView: Codable, Sendable {
     public var blocks: [Block]
 
     public init(
-        code: String, title: String, urgency: String, verdict: String, first: String? = nil,
-        cases: [Case], omitted: Int, names: [String: String], blocks: [Block]
+        code: String, title: String, urgency: String, verdict: String, cases: [Case], omitted: Int,
+        names: [String: String], blocks: [Block]
     ) {
         self.code = code
         self.title = title
         self.urgency = urgency
         self.verdict = verdict
-        self.first = first
         self.cases = cases
         self.omitted = omitted
         self.names = names

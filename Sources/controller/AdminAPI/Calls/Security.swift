@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct EnableAuthentication: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "security.accept", .admin, .changes,
             "Enable mTLS, but still accept unauthenticated connections")
@@ -21,7 +20,6 @@ extension API {
     }
 
     public struct RequireAuthentication: PlannableRequest {
-        public typealias Response = NothingView
         public typealias Plan = SecurityView
         public static let endpoint = Endpoint(
             "security.require", .admin, .plans, "Require authentication on all connections")
@@ -34,7 +32,6 @@ extension API {
     }
 
     public struct DisableAuthentication: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "security.open", .admin, .changes, "Disable authentication")
 
@@ -50,7 +47,6 @@ extension API {
     }
 
     public struct RevokeCertificates: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "certs.revoke", .admin, .changes, "Revoke all certificates of a daemon or user")
         public var name: String
@@ -64,7 +60,6 @@ extension API {
     }
 
     public struct RotateCA: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "certs.rotate", .admin, .changes, "Start a CA rotation")
         /// `new-seal` also generates a new CA root secret.
@@ -76,7 +71,6 @@ extension API {
     }
 
     public struct FinishCARotation: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "certs.rotate.end", .admin, .changes, "Stop trusting the old CA now")
 
@@ -84,7 +78,6 @@ extension API {
     }
 
     public struct CreateJoinToken: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "token.create", .admin, .changes, "Register a join token for a new daemon")
         /// The token's lifetime.
@@ -110,7 +103,6 @@ extension API {
     }
 
     public struct RevokeJoinToken: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "token.end", .admin, .changes, "Revoke an unused join token")
         public var number: UInt64
@@ -154,15 +146,14 @@ public struct SecurityView: Codable, Sendable {
 
     public init(
         mode: String, dialsSecurely: Bool, summary: String, next: Nullable<String>,
-        authorities: [AuthorityView], nextAuthority: AuthorityView? = nil,
-        obstacles: [ObstacleView], strangers: [StrangerView], admins: [String]
+        authorities: [AuthorityView], obstacles: [ObstacleView], strangers: [StrangerView],
+        admins: [String]
     ) {
         self.mode = mode
         self.dialsSecurely = dialsSecurely
         self.summary = summary
         self.next = next
         self.authorities = authorities
-        self.nextAuthority = nextAuthority
         self.obstacles = obstacles
         self.strangers = strangers
         self.admins = admins

@@ -18,13 +18,8 @@ extension API {
         /// Adds `daemons` to the series of the cluster.
         public var byDaemon: Bool?
 
-        public init(
-            node: String? = nil, kind: String? = nil, since: UInt64? = nil, until: UInt64? = nil
-        ) {
+        public init(node: String? = nil) {
             self.node = node
-            self.kind = kind
-            self.since = since
-            self.until = until
         }
     }
 }

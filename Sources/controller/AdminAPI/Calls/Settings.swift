@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct SetSetting: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "config.set", .operator, .changes, "Change a runtime setting")
 

@@ -94,6 +94,19 @@ public struct StatusView: Codable, Sendable {
     }
 }
 
+/// The values of `verdict`. Only kvctl reports `uncontrolled`, when no controller is active.
+public enum ClusterVerdict: String, Sendable {
+    case healthy, degraded, unavailable, uncontrolled
+}
+
+extension StatusView {
+    public var knownVerdict: ClusterVerdict? { ClusterVerdict(rawValue: verdict) }
+}
+
+extension DoctorView {
+    public var knownVerdict: ClusterVerdict? { ClusterVerdict(rawValue: verdict) }
+}
+
 public struct ControllerView: Codable, Sendable {
     public var name: String
     public var rpc: String

@@ -103,7 +103,6 @@ extension API {
 
     public struct SwapTables: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "table.swap", .admin, .plans, "Exchange the names of two tables atomically")
 
@@ -117,7 +116,6 @@ extension API {
     }
 
     public struct DropTable: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "table.drop", .admin, .changes, "Drop a table and all its records")
 

@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct FinishUpgrade: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "upgrade.finish", .operator, .changes,
             "Finalize the next format version; rollback becomes impossible")

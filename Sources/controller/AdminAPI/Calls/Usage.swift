@@ -10,9 +10,7 @@ extension API {
             "Show the busiest tables, clients and commands, and large keys")
         public var limit: Int?
 
-        public init(limit: Int? = nil) {
-            self.limit = limit
-        }
+        public init() {}
     }
 
     public struct ListSlowRequests: APIRequest, TimeRangeRequest {
@@ -26,15 +24,8 @@ extension API {
         public var until: UInt64?
         public var limit: Int?
 
-        public init(
-            table: String? = nil, name: String? = nil, since: UInt64? = nil, until: UInt64? = nil,
-            limit: Int? = nil
-        ) {
-            self.table = table
+        public init(name: String? = nil) {
             self.name = name
-            self.since = since
-            self.until = until
-            self.limit = limit
         }
     }
 }
@@ -151,7 +142,7 @@ public struct WhoView: Codable, Sendable {
     public init(
         seconds: Double, operations: Double, responses: Nullable<ResponseStatisticsView>,
         tables: [Table], clients: [Client], commands: [Command], largestKeys: [Key],
-        growingKeys: [Key], without: [SkippedDaemonView]? = nil
+        growingKeys: [Key]
     ) {
         self.seconds = seconds
         self.operations = operations
@@ -161,7 +152,6 @@ public struct WhoView: Codable, Sendable {
         self.commands = commands
         self.largestKeys = largestKeys
         self.growingKeys = growingKeys
-        self.without = without
     }
 }
 
@@ -173,10 +163,8 @@ public struct ResponseStatisticsView: Codable, Sendable {
         public var slow: Double = 0
         public var errors: Double = 0
 
-        public init(at: Int, slow: Double = 0, errors: Double = 0) {
+        public init(at: Int) {
             self.at = at
-            self.slow = slow
-            self.errors = errors
         }
     }
 

@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct ChangeUser: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "user.change", .admin, .changes, "Create or change a user")
         public var name: String
@@ -43,7 +42,6 @@ extension API {
     }
 
     public struct RemoveUser: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint("user.remove", .admin, .changes, "Remove a user")
         public var name: String
 

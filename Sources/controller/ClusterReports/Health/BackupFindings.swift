@@ -43,46 +43,42 @@ extension ClusterViews {
             let sources = Set(late.map(\.0.source)).sorted()
             let senders = late.map(\.0.node).filter { $0 != .none }.map { subject($0) }
             let count = sources.count
-            findings.append(
-                Finding(
-                    .dataBackupLagging, severity,
-                    related: sources.map(Subject.group) + sources.flatMap(tables) + senders,
-                    text: "the last \(worst.1.count / 1_000_000_000) s of writes to "
-                        + (count == 1 ? "group \(worst.0.source)" : "\(count) groups")
-                        + " are not in the data backup"
-                        + (problems.first.map { "; \($0)" }
-                            ?? (worst.0.isAway
-                                ? "; too few of its replicas are up to send them"
-                                : worst.0.node == .none ? "; no node can send them" : "")),
-                    advice:
-                        "kvctl backup status --scope data; the backup catches up once its destination works",
-                    // Up to the target, a lag is normal.
-                    since: wallClock - min(wallClock, (worst.1 - target).count / 1_000_000),
-                    isKnownError: !problems.isEmpty
-                ))
+            findings.add(
+                .dataBackupLagging, severity,
+                related: sources.map(Subject.group) + sources.flatMap(tables) + senders,
+                text: "the last \(worst.1.count / 1_000_000_000) s of writes to "
+                    + (count == 1 ? "group \(worst.0.source)" : "\(count) groups")
+                    + " are not in the data backup"
+                    + (problems.first.map { "; \($0)" }
+                        ?? (worst.0.isAway
+                            ? "; too few of its replicas are up to send them"
+                            : worst.0.node == .none ? "; no node can send them" : "")),
+                advice:
+                    "kvctl backup status --scope data; the backup catches up once its destination works",
+                // Up to the target, a lag is normal.
+                since: wallClock - min(wallClock, (worst.1 - target).count / 1_000_000),
+                isKnownError: !problems.isEmpty)
         }
         let without = controller.nodes.elements.filter { $0.isLive && $0.backup == nil }
         if !without.isEmpty {
-            findings.append(
-                Finding(
-                    .dataBackupNotConfigured, .warning,
-                    related: without.map { .node($0.record.name) },
-                    text: without.prefix(8).map(\.record.name).joined(separator: ", ")
-                        + (without.count > 8 ? " and more" : "")
-                        + " cannot send to the data backup",
-                    advice: "give it the backup settings of the other nodes, and restart it"))
+            findings.add(
+                .dataBackupNotConfigured, .warning,
+                related: without.map { .node($0.record.name) },
+                text: without.prefix(8).map(\.record.name).joined(separator: ", ")
+                    + (without.count > 8 ? " and more" : "")
+                    + " cannot send to the data backup",
+                advice: "give it the backup settings of the other nodes, and restart it")
         }
         for kind in [OperationRecord.Kind.verifyData, .drill] {
             guard let trial = lastTrial(kind), !trial.succeeded else { continue }
-            findings.append(
-                Finding(
-                    .dataBackupCheckFailed, .warning,
-                    about: [.operation(OperationID(trial.operation))],
-                    text:
-                        "the last \(kind == .drill ? "drill" : "verification") of the data backup failed: \(trial.outcome)",
-                    advice:
-                        "kvctl ops show \(trial.operation); after fixing the cause: kvctl backup "
-                        + (kind == .drill ? "drill" : "verify --scope data")))
+            findings.add(
+                .dataBackupCheckFailed, .warning,
+                about: [.operation(OperationID(trial.operation))],
+                text:
+                    "the last \(kind == .drill ? "drill" : "verification") of the data backup failed: \(trial.outcome)",
+                advice:
+                    "kvctl ops show \(trial.operation); after fixing the cause: kvctl backup "
+                    + (kind == .drill ? "drill" : "verify --scope data"))
         }
         return findings
     }

@@ -11,12 +11,10 @@ extension ClusterViews {
     func groupFindings(tables: (GroupID) -> [Subject]) -> [Finding] {
         var findings: [Finding] = []
         if controller.groups.isEmpty {
-            findings.append(
-                Finding(
-                    .noGroups, .critical,
-                    text: "no groups yet",
-                    advice: "start \(controller.settings.replicasDefault) nodes that are not spares"
-                ))
+            findings.add(
+                .noGroups, .critical,
+                text: "no groups yet",
+                advice: "start \(controller.settings.replicasDefault) nodes that are not spares")
         }
         let busy = Set(openOperations.map(\.record.group))
         var unavailable: [GroupStatus] = []
@@ -92,41 +90,38 @@ extension ClusterViews {
     private func lagFindings(tables: (GroupID) -> [Subject], busy: Set<GroupID>) -> [Finding] {
         var findings: [Finding] = []
         for lag in controller.lagging where !controller.burdenedGroups.contains(lag.group) {
-            findings.append(
-                Finding(
-                    .replicaLagging, .warning, about: [.group(lag.group), subject(lag.node)],
-                    related: tables(lag.group),
-                    text: "the replica of group \(lag.group) on \(nodeName(lag.node)) lags: it is "
-                        + "\(lag.reason), and \(lag.entries) entries behind now",
-                    advice: repairAdvice(for: [lag.replica], of: lag.group, busy: busy)
-                        ?? "check the disk and network of \(nodeName(lag.node)), or: kvctl replace "
-                        + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))"))
+            findings.add(
+                .replicaLagging, .warning, about: [.group(lag.group), subject(lag.node)],
+                related: tables(lag.group),
+                text: "the replica of group \(lag.group) on \(nodeName(lag.node)) lags: it is "
+                    + "\(lag.reason), and \(lag.entries) entries behind now",
+                advice: repairAdvice(for: [lag.replica], of: lag.group, busy: busy)
+                    ?? "check the disk and network of \(nodeName(lag.node)), or: kvctl replace "
+                    + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))")
         }
         for id in controller.burdenedGroups {
             let leader = controller.groups[id]?.leader.node ?? .none
-            findings.append(
-                Finding(
-                    .followersLagging, .warning, about: [.group(id)],
-                    related: [subject(leader)] + tables(id),
-                    text:
-                        "most followers of group \(id) are behind its leader on \(nodeName(leader))",
-                    advice:
-                        "the leader is overloaded: see kvctl load top, and transfer leadership: kvctl group transfer-leader \(id) NODE"
-                ))
+            findings.add(
+                .followersLagging, .warning, about: [.group(id)],
+                related: [subject(leader)] + tables(id),
+                text:
+                    "most followers of group \(id) are behind its leader on \(nodeName(leader))",
+                advice:
+                    "the leader is overloaded: see kvctl load top, and transfer leadership: kvctl group transfer-leader \(id) NODE"
+            )
         }
         for (replica, entries) in controller.stranded {
-            findings.append(
-                Finding(
-                    .strandedWrites, .warning,
-                    about: [.group(replica.group), subject(replica.node)],
-                    text:
-                        "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
-                        + (controller.groups[replica.group]?.record.isRaftGroup == false
-                            ? "may have writes that the group lacks"
-                            : "has \(entries) or more log entries that the group lacks"),
-                    advice:
-                        "recover the data that you need, then delete the replica: kvctl group release \(replica.group)"
-                ))
+            findings.add(
+                .strandedWrites, .warning,
+                about: [.group(replica.group), subject(replica.node)],
+                text:
+                    "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
+                    + (controller.groups[replica.group]?.record.isRaftGroup == false
+                        ? "may have writes that the group lacks"
+                        : "has \(entries) or more log entries that the group lacks"),
+                advice:
+                    "recover the data that you need, then delete the replica: kvctl group release \(replica.group)"
+            )
         }
         return findings
     }

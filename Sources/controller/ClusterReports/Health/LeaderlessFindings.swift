@@ -13,12 +13,11 @@ extension ClusterViews {
         var findings: [Finding] = []
         let weak = tables.filter { $0.quorum?.isWeak == true }
         if !weak.isEmpty {
-            findings.append(
-                Finding(
-                    .weakTable, .notice, related: weak.map { .table($0.name) },
-                    text: "reads of \(listed(weak)) may miss acknowledged writes: "
-                        + (weak.count == 1 ? "it was" : "they were") + " created with --weak",
-                    advice: "to avoid that, create a table without --weak and copy the records"))
+            findings.add(
+                .weakTable, .notice, related: weak.map { .table($0.name) },
+                text: "reads of \(listed(weak)) may miss acknowledged writes: "
+                    + (weak.count == 1 ? "it was" : "they were") + " created with --weak",
+                advice: "to avoid that, create a table without --weak and copy the records")
         }
         // For look-up only.
         var late: [TableID: (since: UInt64, silent: Set<NodeID>)] = [:]
@@ -38,16 +37,15 @@ extension ClusterViews {
         for table in tables {
             guard let (since, silent) = late[table.id] else { continue }
             let names = silent.sorted().map(nodeName).joined(separator: ", ")
-            findings.append(
-                Finding(
-                    .tombstonesKept, .warning, about: [.table(table.name)],
-                    related: silent.sorted().map { subject($0) },
-                    text: "tombstones in table \(table.name) have not been purged for "
-                        + "\((wallClock - since) / 3_600_000) h"
-                        + (names.isEmpty ? "" : ": \(names) must acknowledge them first"),
-                    advice: names.isEmpty
-                        ? "check the load on its replicas: kvctl group list"
-                        : "start the nodes that are down, or: kvctl replace NODE"))
+            findings.add(
+                .tombstonesKept, .warning, about: [.table(table.name)],
+                related: silent.sorted().map { subject($0) },
+                text: "tombstones in table \(table.name) have not been purged for "
+                    + "\((wallClock - since) / 3_600_000) h"
+                    + (names.isEmpty ? "" : ": \(names) must acknowledge them first"),
+                advice: names.isEmpty
+                    ? "check the load on its replicas: kvctl group list"
+                    : "start the nodes that are down, or: kvctl replace NODE")
         }
         return findings
     }

@@ -22,36 +22,33 @@ extension ClusterViews {
     private func silenceFindings() -> [Finding] {
         var findings: [Finding] = []
         for (zone, names) in silentZones {
-            findings.append(
-                Finding(
-                    .nodeDown, .warning, about: [.zone(zone)], related: names.map(Subject.node),
-                    text: "no node of zone \(zone) sends heartbeats: \(names.abbreviated(to: 5))",
-                    advice:
-                        "check for a shared cause (power, switch, firewall) before you replace any of them"
-                ))
+            findings.add(
+                .nodeDown, .warning, about: [.zone(zone)], related: names.map(Subject.node),
+                text: "no node of zone \(zone) sends heartbeats: \(names.abbreviated(to: 5))",
+                advice:
+                    "check for a shared cause (power, switch, firewall) before you replace any of them"
+            )
         }
         for node in currentNodes where node.health != .up && !node.isInMaintenance {
             if isDecommissioned(node) {
-                findings.append(
-                    Finding(
-                        .nodeDown, .notice, about: [.node(node.record.name)],
-                        text: "\(node.record.name) is decommissioned and sends no heartbeats",
-                        advice: "to remove it from the cluster: \(removal(of: node))"))
+                findings.add(
+                    .nodeDown, .notice, about: [.node(node.record.name)],
+                    text: "\(node.record.name) is decommissioned and sends no heartbeats",
+                    advice: "to remove it from the cluster: \(removal(of: node))")
                 continue
             }
             let silence = (now - node.lastHeard).count / 1_000_000_000
             let isShutOut = controller.security.isShutOut(Identity(.node, node.configuredName))
-            findings.append(
-                Finding(
-                    .nodeDown, .warning, about: [.node(node.record.name)],
-                    text:
-                        "\(node.record.name) is \(node.stateName), no heartbeat for \(silence) s, and holds "
-                        + (node.replicas == 0
-                            ? "no replicas"
-                            : node.replicas == 1 ? "1 replica" : "\(node.replicas) replicas")
-                        + (isShutOut ? ": its certificates were revoked" : ""),
-                    advice: isShutOut ? readmission(of: node) : remedy(for: node),
-                    since: wallClock - (now - node.lastHeard).count / 1_000_000))
+            findings.add(
+                .nodeDown, .warning, about: [.node(node.record.name)],
+                text:
+                    "\(node.record.name) is \(node.stateName), no heartbeat for \(silence) s, and holds "
+                    + (node.replicas == 0
+                        ? "no replicas"
+                        : node.replicas == 1 ? "1 replica" : "\(node.replicas) replicas")
+                    + (isShutOut ? ": its certificates were revoked" : ""),
+                advice: isShutOut ? readmission(of: node) : remedy(for: node),
+                since: wallClock - (now - node.lastHeard).count / 1_000_000)
         }
         return findings
     }
@@ -69,13 +66,12 @@ extension ClusterViews {
                 !node.disks.contains(where: { $0.state == .full || $0.state == .failed }),
                 node.slowDisks(patience: controller.settings.degradedAfter).isEmpty
             else { continue }
-            findings.append(
-                Finding(
-                    .nodeDegraded, .warning, about: [.node(node.record.name)],
-                    text: "\(node.record.name) is degraded: \(degradation.reason)",
-                    advice:
-                        "check its CPU, memory and disk load; it leads only if healthy replicas cannot take over, and is replaced if it stays degraded"
-                ))
+            findings.add(
+                .nodeDegraded, .warning, about: [.node(node.record.name)],
+                text: "\(node.record.name) is degraded: \(degradation.reason)",
+                advice:
+                    "check its CPU, memory and disk load; it leads only if healthy replicas cannot take over, and is replaced if it stays degraded"
+            )
         }
         findings += currentNodes.compactMap(Finding.probation)
         return findings
@@ -92,14 +88,13 @@ extension ClusterViews {
             // Each owner of a quorum table reports its group.
             let numbers = Set(datedAhead.map(\.group)).sorted()
             let groups = numbers.prefix(8).map { "\($0)" }.joined(separator: ", ")
-            findings.append(
-                Finding(
-                    .timestampsAhead, .notice, related: numbers.map(Subject.group),
-                    text:
-                        "record timestamps are up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
-                        + "groups \(groups)" + (numbers.count > 8 ? " and more" : ""),
-                    advice: "until the clocks catch up, do not rely on record timestamps "
-                        + "or TTLs in these groups"))
+            findings.add(
+                .timestampsAhead, .notice, related: numbers.map(Subject.group),
+                text:
+                    "record timestamps are up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
+                    + "groups \(groups)" + (numbers.count > 8 ? " and more" : ""),
+                advice: "until the clocks catch up, do not rely on record timestamps "
+                    + "or TTLs in these groups")
         }
         return findings
     }
@@ -108,17 +103,16 @@ extension ClusterViews {
         var findings: [Finding] = []
         for node in controller.nodes.elements where node.isInMaintenance {
             let missed = node.groups.count(where: { misses(node, in: $0) })
-            findings.append(
-                Finding(
-                    .nodeInMaintenance, HealthPolicy.maintenance(inactiveReplicas: missed),
-                    about: [.node(node.record.name)],
-                    text:
-                        "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads no groups and is not replaced"
-                        + (missed == 0
-                            ? ""
-                            : "; \(count(missed, "group")) can tolerate one failure fewer meanwhile"),
-                    advice: "when it is done: "
-                        + Shell.kvctl("node maintenance", node.record.name, flags: ["--end"])))
+            findings.add(
+                .nodeInMaintenance, HealthPolicy.maintenance(inactiveReplicas: missed),
+                about: [.node(node.record.name)],
+                text:
+                    "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads no groups and is not replaced"
+                    + (missed == 0
+                        ? ""
+                        : "; \(count(missed, "group")) can tolerate one failure fewer meanwhile"),
+                advice: "when it is done: "
+                    + Shell.kvctl("node maintenance", node.record.name, flags: ["--end"]))
         }
         return findings
     }

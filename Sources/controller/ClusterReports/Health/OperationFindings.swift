@@ -17,32 +17,29 @@ extension ClusterViews {
             } else if record.isPaused, record.step == .verifying, let shard = record.work?.moving,
                 differs(shard)
             {
-                findings.append(
-                    Finding(
-                        .replicasDiverged, .critical, about: [.operation(record.id)],
-                        related: subjects(of: record),
-                        text: "operation \(record.id) is stopped: \(record.outcome)",
-                        advice:
-                            "keep both groups as they are and find the replica that is wrong; roll back with: kvctl ops cancel \(record.id)"
-                    ))
+                findings.add(
+                    .replicasDiverged, .critical, about: [.operation(record.id)],
+                    related: subjects(of: record),
+                    text: "operation \(record.id) is stopped: \(record.outcome)",
+                    advice:
+                        "keep both groups as they are and find the replica that is wrong; roll back with: kvctl ops cancel \(record.id)"
+                )
             } else if record.isPaused {
-                findings.append(
-                    Finding(
-                        .operationPaused, .notice, about: [.operation(record.id)],
-                        related: subjects(of: record),
-                        text: "operation \(record.id) (\(record.kind.words)) is paused in the step "
-                            + "\(record.step.words)",
-                        advice: "kvctl ops resume \(record.id), or: kvctl ops cancel \(record.id)"))
+                findings.add(
+                    .operationPaused, .notice, about: [.operation(record.id)],
+                    related: subjects(of: record),
+                    text: "operation \(record.id) (\(record.kind.words)) is paused in the step "
+                        + "\(record.step.words)",
+                    advice: "kvctl ops resume \(record.id), or: kvctl ops cancel \(record.id)")
             } else if !operation.note.isEmpty,
                 record.work == nil
                     || HealthPolicy.isStepBlocked(since: record.changedAt, now: wallClock)
             {
-                findings.append(
-                    Finding(
-                        .operationBlocked, .notice, about: [.operation(record.id)],
-                        related: subjects(of: record),
-                        text: "operation \(record.id) waits: \(operation.note)",
-                        advice: show))
+                findings.add(
+                    .operationBlocked, .notice, about: [.operation(record.id)],
+                    related: subjects(of: record),
+                    text: "operation \(record.id) waits: \(operation.note)",
+                    advice: show)
             }
         }
         for former in controller.pendingDeletions.former.elements where !former.note.isEmpty {
@@ -52,29 +49,27 @@ extension ClusterViews {
                     dueAt: controller.releaseTime(of: record), isDisputed: former.isDisputed,
                     now: wallClock)
             else { continue }
-            findings.append(
-                Finding(
-                    .sourceCopyRetained, severity,
-                    about: [.group(record.group), .shard(record.shard)],
-                    related: [.operation(record.operation)],
-                    text: "group \(record.group) still has the copy of shard \(record.shard) that "
-                        + "operation \(record.operation) left there: \(former.note)",
-                    advice: former.isDisputed
-                        ? "if the replica that differs leads, first: kvctl group transfer-leader GROUP OTHER; then replace it: "
-                            + "kvctl replace --group GROUP --replica NODE; the copy is deleted once the others agree"
-                        : "kvctl ops show \(record.operation)"))
+            findings.add(
+                .sourceCopyRetained, severity,
+                about: [.group(record.group), .shard(record.shard)],
+                related: [.operation(record.operation)],
+                text: "group \(record.group) still has the copy of shard \(record.shard) that "
+                    + "operation \(record.operation) left there: \(former.note)",
+                advice: former.isDisputed
+                    ? "if the replica that differs leads, first: kvctl group transfer-leader GROUP OTHER; then replace it: "
+                        + "kvctl replace --group GROUP --replica NODE; the copy is deleted once the others agree"
+                    : "kvctl ops show \(record.operation)")
         }
         if let first = proposals.first {
             let list = proposals.map { "\($0)" }.abbreviated(to: 10)
-            findings.append(
-                Finding(
-                    .proposalsPending, .notice, related: proposals.map { .operation($0) },
-                    text:
-                        "proposals wait for an operator: operation\(proposals.count == 1 ? "" : "s") "
-                        + list,
-                    advice:
-                        "kvctl ops show \(first), then kvctl ops apply \(first) or kvctl ops cancel "
-                        + "\(first)"))
+            findings.add(
+                .proposalsPending, .notice, related: proposals.map { .operation($0) },
+                text:
+                    "proposals wait for an operator: operation\(proposals.count == 1 ? "" : "s") "
+                    + list,
+                advice:
+                    "kvctl ops show \(first), then kvctl ops apply \(first) or kvctl ops cancel "
+                    + "\(first)")
         }
         return findings
     }

@@ -18,35 +18,30 @@ extension ClusterViews {
                     "; \($0.record.name) also needs a weight above 0: "
                         + Shell.kvctl("node weight", $0.record.name, "10")
                 } ?? ""
-            findings.append(
-                Finding(
-                    .noSpareCapacity, .notice, related: [subject(node)],
-                    text: "if \(nodeName(node)) failed, \(reason)",
-                    advice:
-                        "start a node with spare = true, or make an empty node a spare: kvctl node spare NODE"
-                        + caveat))
+            findings.add(
+                .noSpareCapacity, .notice, related: [subject(node)],
+                text: "if \(nodeName(node)) failed, \(reason)",
+                advice:
+                    "start a node with spare = true, or make an empty node a spare: kvctl node spare NODE"
+                    + caveat)
         }
         if let (reason, advice) = controller.repairWait {
-            findings.append(
-                Finding(
-                    .repairSuspended, .warning,
-                    text: "repair waits: \(reason)",
-                    advice: advice))
+            findings.add(
+                .repairSuspended, .warning,
+                text: "repair waits: \(reason)",
+                advice: advice)
         }
         for delay in controller.repairDelays {
-            findings.append(
-                Finding(
-                    .repairSuspended, .notice, about: [subject(delay.node)],
-                    related: delay.groups.map(Subject.group), text: "repair waits: \(delay.reason)",
-                    advice: "if it will not return: " + Shell.kvctl("replace", nodeName(delay.node))
-                ))
+            findings.add(
+                .repairSuspended, .notice, about: [subject(delay.node)],
+                related: delay.groups.map(Subject.group), text: "repair waits: \(delay.reason)",
+                advice: "if it will not return: " + Shell.kvctl("replace", nodeName(delay.node)))
         }
         if controller.mode(of: .repair) == .off {
-            findings.append(
-                Finding(
-                    .repairOff, .notice,
-                    text: "automatic repair is off",
-                    advice: "kvctl config set repair auto"))
+            findings.add(
+                .repairOff, .notice,
+                text: "automatic repair is off",
+                advice: "kvctl config set repair auto")
         }
         return findings
     }

@@ -5,7 +5,6 @@ import HealthCore
 import KVBase
 
 struct RouterFindings {
-    private static let namesMax = 5
 
     /// Sorted by identity.
     var members: [RouterMember]
@@ -21,7 +20,8 @@ struct RouterFindings {
             .noRouter, .critical, related: members.map { .router($0.identity.name) },
             text:
                 "no router is \(hasConnection ? "responding" : "connected"): clients cannot reach the cluster"
-                + (members.isEmpty ? "" : " through \(Self.list(members.map(\.identity.name)))"),
+                + (members.isEmpty
+                    ? "" : " through \(members.map(\.identity.name).abbreviated(to: 5))"),
             advice: "start one: systemctl start kvrouter; if one runs, see whether its controllers "
                 + "setting names \(controllerAddress)",
             since: members.contains { $0.state == .up } ? nil : members.map(\.since).max())
@@ -33,7 +33,8 @@ struct RouterFindings {
         return byName.sorted { $0.key < $1.key }.map { name, routers in
             Finding(
                 .routerDown, .risk, about: [.router(name)],
-                text: "router \(name) at \(Self.list(routers.map(\.identity.resp))) is down",
+                text:
+                    "router \(name) at \(routers.map(\.identity.resp).abbreviated(to: 5)) is down",
                 advice: "restart it; if it is gone for good: " + Shell.kvctl("router remove", name),
                 since: routers.map(\.since).min())
         }
@@ -47,12 +48,8 @@ struct RouterFindings {
         return Finding(
             .routerDown, .notice, related: names.map(Subject.router),
             text: names.count == 1
-                ? "router \(first) is stopped" : "routers \(Self.list(names)) are stopped",
+                ? "router \(first) is stopped" : "routers \(names.abbreviated(to: 5)) are stopped",
             advice: "if a router is no longer needed: " + Shell.kvctl("router remove", first),
             since: routers.map(\.since).min())
-    }
-
-    private static func list(_ names: [String]) -> String {
-        names.abbreviated(to: namesMax)
     }
 }

@@ -23,22 +23,20 @@ extension ClusterViews {
         let state = security.state
         var findings: [Finding] = []
         if controller.securityInForce.mode == .open {
-            findings.append(
-                Finding(
-                    .authenticationOff, .notice,
-                    text:
-                        "authentication is off: anyone who can reach a port of the cluster has full access",
-                    advice: "kvctl security accept"))
+            findings.add(
+                .authenticationOff, .notice,
+                text:
+                    "authentication is off: anyone who can reach a port of the cluster has full access",
+                advice: "kvctl security accept")
         }
         for (identity, address) in controller.rivals(now: now) {
-            findings.append(
-                Finding(
-                    .certificateNameInUse, .warning, about: [Subject(identity)],
-                    text:
-                        "\(address) requests a certificate for \(identity), which another machine already holds",
-                    advice:
-                        "if \(address) is the right one: kvctl join-token create --role \(identity.kind.rawValue) --name "
-                        + "\(Shell.quote(identity.name)); else find out what runs there"))
+            findings.add(
+                .certificateNameInUse, .warning, about: [Subject(identity)],
+                text:
+                    "\(address) requests a certificate for \(identity), which another machine already holds",
+                advice:
+                    "if \(address) is the right one: kvctl join-token create --role \(identity.kind.rawValue) --name "
+                    + "\(Shell.quote(identity.name)); else find out what runs there")
         }
         for holder in security.certificates(inUseBy: controller.securityMembers)
         where holder.identity.kind != .user && !holder.isRevoked
@@ -46,33 +44,30 @@ extension ClusterViews {
             && isUp(holder.identity)
         {
             let hours = (holder.end - min(holder.end, wallClock)) / 3_600_000
-            findings.append(
-                Finding(
-                    .certificateNotRenewed, .warning, about: [Subject(holder.identity)],
-                    text: "\(holder.identity) has not renewed its certificate, which "
-                        + (hours == 0
-                            ? "has expired" : "expires in \(hours / 24) d \(hours % 24) h"),
-                    advice: "see its log: journalctl -p warning"))
+            findings.add(
+                .certificateNotRenewed, .warning, about: [Subject(holder.identity)],
+                text: "\(holder.identity) has not renewed its certificate, which "
+                    + (hours == 0
+                        ? "has expired" : "expires in \(hours / 24) d \(hours % 24) h"),
+                advice: "see its log: journalctl -p warning")
         }
         if let signing = state.signing, signing.number > 0, !canSign {
-            findings.append(
-                Finding(
-                    .cannotIssueCertificates, .warning,
-                    text:
-                        "the active controller lacks the CA root secret and cannot issue certificates",
-                    advice:
-                        "start a controller that has it; if it is lost: kvctl certs rotate --new-root-secret"
-                ))
+            findings.add(
+                .cannotIssueCertificates, .warning,
+                text:
+                    "the active controller lacks the CA root secret and cannot issue certificates",
+                advice:
+                    "start a controller that has it; if it is lost: kvctl certs rotate --new-root-secret"
+            )
         }
         let missing = security.missing(controller.securityMembers, at: wallClock)
         if !missing.isEmpty, controller.isExchangeLate(now: now) {
             let names = missing.prefix(8).map(\.identity.name).joined(separator: ", ")
-            findings.append(
-                Finding(
-                    .rotationBlocked, .notice, related: missing.map { Subject($0.identity) },
-                    text: "the CA rotation is waiting for \(names)"
-                        + (missing.count > 8 ? " and \(missing.count - 8) more" : ""),
-                    advice: "kvctl certs list"))
+            findings.add(
+                .rotationBlocked, .notice, related: missing.map { Subject($0.identity) },
+                text: "the CA rotation is waiting for \(names)"
+                    + (missing.count > 8 ? " and \(missing.count - 8) more" : ""),
+                advice: "kvctl certs list")
         }
         return findings
     }

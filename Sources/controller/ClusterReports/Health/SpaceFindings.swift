@@ -12,11 +12,10 @@ extension ClusterViews {
         {
             guard let report, let shortage = report.shortage, controller.nodes[node]?.isLive == true
             else { return }
-            findings.append(
-                Finding(
-                    .noSpaceForSnapshot, .warning, about: [.group(report.group), subject(node)],
-                    text: shortage.description(of: report.group, on: nodeName(node)),
-                    advice: "free space there, or: " + remedy()))
+            findings.add(
+                .noSpaceForSnapshot, .warning, about: [.group(report.group), subject(node)],
+                text: shortage.description(of: report.group, on: nodeName(node)),
+                advice: "free space there, or: " + remedy())
         }
         for group in controller.groups.elements {
             for (report, placement) in zip(group.reports, group.record.placements) {

@@ -30,7 +30,7 @@ public struct AuditedCommands {
                         number: entry.number, at: entry.at, caller: entry.caller,
                         proven: Nullable(entry.proven), address: entry.address, verb: entry.verb,
                         arguments: arguments,
-                        outcome: "unknown",
+                        outcome: AuditedCommandView.Outcome.unknown.rawValue,
                         text:
                             "no result was recorded: the controller failed over or lost its metadata store"
                     ))
@@ -38,7 +38,7 @@ public struct AuditedCommands {
                 guard let index = all.lastIndex(where: { $0.number <= request }),
                     all[index].number == request
                 else { continue }
-                all[index].outcome = isDone ? "done" : "refused"
+                all[index].outcome = (isDone ? AuditedCommandView.Outcome.done : .refused).rawValue
                 all[index].text = text
             }
         }

@@ -104,8 +104,7 @@ extension ClusterViews {
                     + "table \(first.id) (\(sizes[0])) becomes \(second.name)",
                 "the requests continue by name; permissions and quotas stay with the names",
             ], pause: "one write in each group of the tables, and one to the metadata", bytes: 0,
-            seconds: 0,
-            groups: [], nodes: [], skipped: [])
+            seconds: 0)
     }
 
     // MARK: Replicas
@@ -138,19 +137,11 @@ extension ClusterViews {
                         : "takes the place of the one on \(nodeName(plan.old.node))"))
             for node in plan.isAddition ? [plan.node] : [plan.old.node, plan.node] { concern(node) }
             nodes.update(plan.node) { $0.after.bytes.value? += plan.bytes }
-            nodes.update(plan.old.node) { forecast in
-                forecast.after.bytes.value = forecast.after.bytes.value.map {
-                    $0 - min(plan.bytes, $0)
-                }
-            }
+            nodes.update(plan.old.node) { $0.after.bytes.reduce(by: plan.bytes) }
             if group.leader.node == plan.old.node {
                 isLeader = true
                 let load = controller.loads.operations(of: plan.group)
-                nodes.update(plan.old.node) { forecast in
-                    forecast.after.operations.value = forecast.after.operations.value.map {
-                        $0 - min(load, $0)
-                    }
-                }
+                nodes.update(plan.old.node) { $0.after.operations.reduce(by: load) }
                 let next = group.record.placements.map(\.node).filter { $0 != plan.old.node }
                 if let heir = controller.likelyLeader(on: next + [plan.node], after: heirs) {
                     heirs.append(heir)
@@ -172,7 +163,7 @@ extension ClusterViews {
                 : "none",
             bytes: bytes, seconds: controller.secondsToCopy(replicas: plans),
             replacements: replacements(plans),
-            groups: [], nodes: Array(nodes.elements), skipped: [])
+            nodes: Array(nodes.elements))
     }
 
     private func replacements(_ plans: [Replacement]) -> [ReplacementView] {
@@ -192,19 +183,14 @@ extension ClusterViews {
     ) throws(DatabaseError) -> PlanDocument {
         let (leader, next) = try controller.planTransfer(of: id, to: node)
         let call = API.TransferLeader(group: id.rawValue, node: node)
-        var basis = PlanBasis(cluster: hex(controller.cluster))
-        if let group = controller.groups[id] {
-            basis.groups.append(state(group, withLeader: true))
-        }
+        let basis = basis(of: id, withLeader: true)
         let load = controller.loads.operations(of: id)
         var nodes = [leader.node, next.node].map { node in
             let figures = figures(of: node)
             return ForecastView(node: nodeName(node), before: figures, after: figures)
         }
         if leader.node != next.node {
-            nodes[0].after.operations.value = nodes[0].after.operations.value.map {
-                $0 - min(load, $0)
-            }
+            nodes[0].after.operations.reduce(by: load)
             nodes[1].after.operations.value? += load
         }
         var document = PlanDocument(
@@ -212,17 +198,14 @@ extension ClusterViews {
             madeAt: wallClock,
             summary: "moves the leader of group \(id) from \(nodeName(leader.node)) to \(node)",
             steps: ["\(nodeName(leader.node)) transfers leadership once \(node) has caught up"],
-            pause: "about 10 ms", bytes: 0, seconds: 0, groups: [], nodes: nodes, skipped: [])
+            pause: "about 10 ms", bytes: 0, seconds: 0, nodes: nodes)
         document.warning = controller.nodes[next.node]?.leadershipWarning(disk: next.disk)
         return document
     }
 
     private func document(_ plan: QuorumRecoveryPlan) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue, node: nodeName(plan.chosen.node))
-        var basis = PlanBasis(cluster: hex(controller.cluster))
-        if let group = controller.groups[plan.group] {
-            basis.groups.append(state(group, withLeader: true))
-        }
+        let basis = basis(of: plan.group, withLeader: true)
         func names(_ replicas: [QuorumRecoveryPlan.Replica]) -> String {
             replicas.map { nodeName($0.member.node) }.joined(separator: ", ")
         }
@@ -258,16 +241,12 @@ extension ClusterViews {
                 "a lost replica that returns is deleted, or kept and shown by doctor when it has "
                     + "writes that the group lacks",
                 "repair adds replicas until the group reaches its replication factor",
-            ], pause: "none: no node serves the group", bytes: 0, seconds: 0, groups: [],
-            nodes: [], skipped: [])
+            ], pause: "none: no node serves the group", bytes: 0, seconds: 0)
     }
 
     private func document(_ plan: OwnerLoss) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue)
-        var basis = PlanBasis(cluster: hex(controller.cluster))
-        if let group = controller.groups[plan.group] {
-            basis.groups.append(state(group, withLeader: false))
-        }
+        let basis = basis(of: plan.group, withLeader: false)
         func names(_ placements: [Placement]) -> String {
             placements.map { nodeName($0.node) }.joined(separator: ", ")
         }
@@ -287,11 +266,16 @@ extension ClusterViews {
                 "a lost replica that returns is kept and shown by doctor, as it may have writes that the "
                     + "group lacks",
                 "repair adds replicas until the group reaches its replication factor",
-            ], pause: "none: reads and writes of the group fail until then", bytes: 0, seconds: 0,
-            groups: [], nodes: [], skipped: [])
+            ], pause: "none: reads and writes of the group fail until then", bytes: 0, seconds: 0)
     }
 
     // MARK: Records
+
+    private func basis(of id: GroupID, withLeader: Bool) -> PlanBasis {
+        PlanBasis(
+            cluster: hex(controller.cluster),
+            groups: controller.groups[id].map { [state($0, withLeader: withLeader)] } ?? [])
+    }
 
     /// Bytes of the groups with a replica there, and requests to those that it leads.
     private func figures(of node: NodeID) -> ForecastView.Figures {
@@ -318,5 +302,12 @@ extension ClusterViews {
 
     public func count(_ count: Int, _ noun: String) -> String {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
+    }
+}
+
+extension Nullable<UInt64> {
+    /// Subtracts `amount` from a known value, and stops at zero.
+    fileprivate mutating func reduce(by amount: UInt64) {
+        value = value.map { $0 - min(amount, $0) }
     }
 }

@@ -54,8 +54,7 @@ extension ClusterViews {
             pause:
                 "about 10 ms for a group whose leader moves, under 50 ms for the keys of a shard "
                 + "that moves",
-            bytes: plan.bytes, seconds: seconds(plan), groups: groups(plan), nodes: nodes(plan),
-            skipped: [])
+            bytes: plan.bytes, seconds: seconds(plan), groups: groups(plan), nodes: nodes(plan))
     }
 
     private func summary(ofStep plan: ShardPlan) -> String {

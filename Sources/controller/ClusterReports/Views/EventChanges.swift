@@ -138,8 +138,8 @@ struct TableChanges {
         for command in commands
         where ["table.create", "table.grow", "table.drop"].contains(command.verb) {
             let arguments = Bytes(command.arguments.utf8)[...]
-            let isDone = command.outcome == "done" || LegacyText.isStillRunning(command.text)
-            guard isDone || command.outcome == "unknown", let name = Self.name(in: arguments)
+            let isDone = command.knownOutcome == .done || LegacyText.isStillRunning(command.text)
+            guard isDone || command.knownOutcome == .unknown, let name = Self.name(in: arguments)
             else { continue }
             let isLax =
                 command.verb == "table.grow"

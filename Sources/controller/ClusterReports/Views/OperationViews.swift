@@ -77,8 +77,7 @@ extension ClusterViews {
         case .rebalance: addSteps(status, to: &view)
         case .split, .move, .merge: addCopy(status, to: &view)
         case .backup: if !record.isFinished, let storing { view.show(storing) }
-        case .verifyBackup: addReads(of: record, to: &view)
-        case .backupData, .verifyData: addReads(of: record, to: &view)
+        case .verifyBackup, .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
         case .swapTables: view.tables = record.swap.map { [$0.first.name, $0.second.name] }
         case .verifyTables:

@@ -7,7 +7,7 @@ extension PlanDocument {
         request: Request, basis: PlanBasis, madeAt: UInt64, summary: String, grounds: String? = nil,
         warning: String? = nil, steps: [String], pause: String, bytes: UInt64?,
         records: UInt64? = nil, seconds: UInt64?, replacements: [ReplacementView]? = nil,
-        groups: [ForecastView], nodes: [ForecastView], skipped: [SkippedView]
+        groups: [ForecastView] = [], nodes: [ForecastView] = [], skipped: [SkippedView] = []
     ) {
         self.init(
             plan: Self.version, verb: Request.endpoint.verb, arguments: request.arguments,

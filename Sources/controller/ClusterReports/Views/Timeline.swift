@@ -82,7 +82,7 @@ public struct EventEntry {
     public var isChange: Bool {
         guard operation == .none, let command else { return false }
         return (command.caller == "console" || command.caller.contains("@"))
-            && command.outcome != "refused"
+            && command.knownOutcome != .refused
             && !["console.login", "certs.issue"].contains(command.verb)
     }
 }

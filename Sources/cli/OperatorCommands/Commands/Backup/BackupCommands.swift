@@ -102,8 +102,9 @@ enum BackupCommands {
         let isDataOnly = BackupScope.requested(invocation) == .data
         let data = isDataOnly ? try cluster.call(API.DataBackupStatus()) : nil
         let overview = try BackupOverview(BackupScope(.all, cluster), cluster)
-        invocation.output.print(data?.json ?? overview.json) { palette in overview.kit(palette) }
-        return .ok
+        return invocation.output.print(data?.json ?? overview.json) { palette in
+            overview.kit(palette)
+        }
     }
 
     private static func backUpNow(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -115,7 +116,7 @@ enum BackupCommands {
                 return operationPart(started, invocation, code: .ok)
             }
             let end = try OperationWatch(cluster, id).run()
-            return operationPart(end, invocation, code: end.step == "done" ? .ok : .failure)
+            return operationPart(end, invocation, code: end.knownStep == .done ? .ok : .failure)
         }
         return try BackupScope(invocation, cluster).run(invocation) { () throws(Failure) in
             try part(API.BackUpMetadata())
@@ -126,12 +127,10 @@ enum BackupCommands {
 
     private static func listBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let source = try BackupSource(invocation) {
-            invocation.output.print(local: try source.list(), BackupReport.list)
-        } else {
-            let list = try BackupJob.onMetadata(API.ListBackup(), Cluster(invocation))
-            invocation.output.print(list, BackupReport.list)
+            return invocation.output.print(local: try source.list(), BackupReport.list)
         }
-        return .ok
+        let list = try BackupJob.onMetadata(API.ListBackup(), Cluster(invocation))
+        return invocation.output.print(list, BackupReport.list)
     }
 
     private static func showBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -139,13 +138,11 @@ enum BackupCommands {
         if let source = try BackupSource(invocation) {
             let contents = try source.show(recoveryPoint, BackupJob.showProgress)
             ProgressLine.clear()
-            invocation.output.print(local: contents, BackupReport.contents)
-        } else {
-            let contents = try BackupJob.onMetadata(
-                API.ShowBackup(at: recoveryPoint.text), Cluster(invocation))
-            invocation.output.print(contents, BackupReport.contents)
+            return invocation.output.print(local: contents, BackupReport.contents)
         }
-        return .ok
+        let contents = try BackupJob.onMetadata(
+            API.ShowBackup(at: recoveryPoint.text), Cluster(invocation))
+        return invocation.output.print(contents, BackupReport.contents)
     }
 
     private static func verifyBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -153,9 +150,7 @@ enum BackupCommands {
         // In the other scopes, releases have ignored the credentials and the key without --from.
         let isDataOnly = BackupScope.requested(invocation) == .data
         let sourceFlags = (isDataOnly ? ["credentials", "key"] : []) + ["cluster"]
-        if let flag = sourceFlags.first(where: invocation.has) {
-            throw invocation.usage("--\(flag) requires --from")
-        }
+        try invocation.reject(sourceFlags, "requires --from")
         return try BackupScope(invocation, Cluster(invocation)).run(invocation) {
             () throws(Failure) in
             try verify(
@@ -172,9 +167,7 @@ enum BackupCommands {
     private static func verifyBackup(_ source: BackupSource, _ invocation: Invocation)
         throws(Failure) -> ExitCode
     {
-        guard !invocation.has("no-wait") else {
-            throw invocation.usage("--no-wait cannot be used with --from")
-        }
+        try invocation.reject(["no-wait"], "cannot be used with --from")
         let palette = Palette(invocation)
         return try BackupScope(invocation, source).run(invocation) { () throws(Failure) in
             guard source.hasMetadata else {
@@ -216,7 +209,8 @@ enum BackupCommands {
         do throws(Failure) {
             result = try cluster.call(fetch(id))
         } catch {
-            throw end.step == "done" ? error : Failure(.failure, "operation \(id): \(end.outcome)")
+            throw end.knownStep == .done
+                ? error : Failure(.failure, "operation \(id): \(end.outcome)")
         }
         return BackupScope.Part(
             json: result.json, lines: render(result.body, Palette(invocation)),
@@ -263,17 +257,16 @@ enum BackupReport {
     }
 
     static func list(_ list: BackupListView, _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .number("REVISION"), .text("SNAPSHOT OF"), .number("LOGS"), .number("THROUGH"),
-            .text("OF"),
-        ])
-        for snapshot in list.snapshots {
-            table.add([
+        let columns: [TextTable.Column] = [
+            .number("REVISION"), "SNAPSHOT OF", .number("LOGS"), .number("THROUGH"), "OF",
+        ]
+        let table = palette.table(list.snapshots, columns) { snapshot in
+            [
                 "\(snapshot.revision)", Clock.text(snapshot.at), "\(snapshot.logs)",
                 "\(snapshot.through)", Clock.text(snapshot.throughAt),
-            ])
+            ]
         }
-        var lines = table.lines(palette) + [spans(list.spans)]
+        var lines = table + [spans(list.spans)]
         for name in list.strangers {
             lines.append(palette.warning("\(name) is not a backup object"))
         }
@@ -296,15 +289,13 @@ enum BackupReport {
                 palette.warning("\(damaged); this revision was rebuilt from other objects"))
         }
         if let doubt = contents.doubt { lines.append(palette.warning(doubt)) }
-        var table = TextTable([
-            .text("TABLE"), .number("ID"), .text("STATE"), .number("SHARDS"),
-        ])
-        for entry in summary.tables {
-            table.add([
+        let columns: [TextTable.Column] = ["TABLE", .number("ID"), "STATE", .number("SHARDS")]
+        let table = palette.table(summary.tables, columns) { entry in
+            [
                 entry.name, "\(entry.id)", entry.state, "\(entry.shards)",
-            ])
+            ]
         }
-        lines += table.lines(palette)
+        lines += table
         return lines
     }
 

@@ -36,12 +36,10 @@ enum BackupJob {
         _ request: some APIRequest, _ cluster: Cluster, polling poll: (UInt64) -> Poll
     ) throws(Failure) -> State where Poll.Response == State {
         let started = try cluster.document(request)
-        var job = try failing { () throws(ClientError) in try started.decoded(as: State.self) }
+        var job = try failing(started.decoded(as: State.self))
         let signals = SignalWatch()
         while job.state == "running" {
-            guard !signals.waitForStop(milliseconds: 100) else {
-                throw Failure(.interrupted, "stopped waiting; the job continues on the controller")
-            }
+            try signals.check(after: 100, "stopped waiting; the job continues on the controller")
             job = try cluster.call(poll(job.job)).body
             showProgress(job.done, job.total)
         }
@@ -51,6 +49,6 @@ enum BackupJob {
 
     private static func result<Output>(of job: State) throws(Failure) -> APIReply<Output> {
         guard job.state == "done" else { throw Failure(.failure, job.message ?? unexplained) }
-        return try failing { () throws(ClientError) in try APIReply<Output>(job.result ?? .null) }
+        return try failing(APIReply<Output>(job.result ?? .null))
     }
 }

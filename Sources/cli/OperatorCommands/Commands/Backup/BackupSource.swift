@@ -46,9 +46,7 @@ struct BackupSource {
         keys = try Self.readKeys(invocation.string("key"))
         // Rejects an invalid location before it is searched.
         _ = try Self.open(location, credentials: credentials)
-        let found = try failing { () throws(DatabaseError) in
-            try BackupLocations(at: location, credentials: credentials)
-        }
+        let found = try failing(library: BackupLocations(at: location, credentials: credentials))
         hasMetadata = found.metadata != nil
         dataLocation = separateData ?? found.data
         archive = BackupArchive(
@@ -64,36 +62,31 @@ struct BackupSource {
     }
 
     static func open(_ location: String, credentials: String?) throws(Failure) -> any ObjectStore {
-        try failing { () throws(DatabaseError) -> any ObjectStore in
-            do throws(DatabaseError) {
-                return try ObjectStoreLocation.open(location, credentials: credentials)
-            } catch {
-                // No request was sent yet: the command lacks credentials.
-                throw error.code == .unauthenticated
-                    ? DatabaseError(.invalidRequest, error.message) : error
-            }
+        do throws(DatabaseError) {
+            return try ObjectStoreLocation.open(location, credentials: credentials)
+        } catch {
+            // No request was sent yet: the command lacks credentials.
+            throw error.code == .unauthenticated
+                ? Failure(.usage, error.message) : Failure(library: error)
         }
     }
 
     func list() throws(Failure) -> BackupListView {
-        try failing { () throws(DatabaseError) in
-            BackupListView(try archive.catalog(), destination: location)
-        }
+        try failing(library: BackupListView(try archive.catalog(), destination: location))
     }
 
     func show(
         _ recoveryPoint: BackupPoint, _ progress: (Int, Int) -> Void
     ) throws(Failure) -> BackupContentsView {
-        try failing { () throws(DatabaseError) in
-            let state = try archive.state(at: recoveryPoint, now: Clock.now, progress: progress)
-            return try BackupContentsView(state, destination: location)
-        }
+        let state = try failing(
+            library: archive.state(at: recoveryPoint, now: Clock.now, progress: progress))
+        return try failing(library: BackupContentsView(state, destination: location))
     }
 
     func verify(_ progress: (Int, Int) -> Void) throws(Failure) -> BackupVerificationView {
-        try failing { () throws(DatabaseError) in
-            BackupVerificationView(try archive.verify(progress: progress), destination: location)
-        }
+        try failing(
+            library: BackupVerificationView(
+                try archive.verify(progress: progress), destination: location))
     }
 }
 
@@ -115,15 +108,19 @@ extension Invocation {
     }
 }
 
-/// Turns what the database's own libraries throw into a `Failure`.
-func failing<Result>(
-    library body: () throws(DatabaseError) -> Result
-) throws(Failure) -> Result {
-    do throws(DatabaseError) {
-        return try body()
-    } catch {
-        throw error.fault == .newer
+extension Failure {
+    /// Converts an error of the database's own libraries.
+    init(library error: DatabaseError) {
+        self =
+            error.fault == .newer
             ? Failure(.newer, error.message)
             : Failure(ClientError(.answered(error.code), error.message))
     }
+}
+
+/// Evaluates a call of the database's own libraries, and converts its error to a `Failure`.
+func failing<Result>(
+    library body: @autoclosure () throws(DatabaseError) -> Result
+) throws(Failure) -> Result {
+    do throws(DatabaseError) { return try body() } catch { throw Failure(library: error) }
 }

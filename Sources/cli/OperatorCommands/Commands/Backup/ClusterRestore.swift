@@ -65,12 +65,8 @@ struct ClusterRestore {
         let state: BackupState
         let metadata: InheritedMetadata
         do throws(Failure) {
-            state = try failing { () throws(DatabaseError) in
-                try archive.state(at: point, now: Clock.now)
-            }
-            metadata = try failing { () throws(DatabaseError) in
-                try InheritedMetadata(state.records)
-            }
+            state = try failing(library: archive.state(at: point, now: Clock.now))
+            metadata = try failing(library: InheritedMetadata(state.records))
         } catch {
             let problem =
                 "cannot read the metadata backup (users, revocations, settings): \(error.message)"
@@ -78,7 +74,7 @@ struct ClusterRestore {
             metadataProblem = problem
             return
         }
-        let objects = try failing { () throws(DatabaseError) in try archive.catalog().objects }
+        let objects = try failing(library: archive.catalog().objects)
         // Unless a log continues the state, the missing revisions may precede the requested time.
         let later = objects.filter {
             $0.to > state.revision && ($0.kind == .log || request.at != nil)
@@ -230,9 +226,9 @@ struct ClusterRestore {
         for (table, id) in operations {
             let operation = try OperationWatch(cluster, id).run()
             ended.append(operation.json)
-            if operation.body.step == "done" || operation.body.hasFoundDefects { restored += 1 }
+            if operation.body.knownStep == .done || operation.body.hasFoundDefects { restored += 1 }
             damage += operation.body.findings.map(DataFindingsReport.lines) ?? []
-            if operation.body.step != "done" {
+            if operation.body.knownStep != .done {
                 let problem = "table \(table), operation \(id): \(operation.body.outcome)"
                 plan.problems.append(BackupFindingView(name: table, problem: problem))
             }
@@ -256,9 +252,9 @@ struct ClusterRestore {
         let (users, settings) = (inherited?.users.count ?? 0, inherited?.settings.count ?? 0)
         var fields = JSONValue(encoding: plan).fields
         fields["operations"] = .array(operations)
-        fields["users"] = .integer(Int64(users))
-        fields["settings"] = .integer(Int64(settings))
-        fields["revocations"] = .integer(Int64(inherited?.revocations.count ?? 0))
+        fields["users"] = .count(users)
+        fields["settings"] = .count(settings)
+        fields["revocations"] = .count(inherited?.revocations.count ?? 0)
         let summary =
             "\(Quantity.of(restored, "table")), \(Quantity.of(users, "user")) and "
             + "\(Quantity.of(settings, "setting")) were restored"
@@ -271,15 +267,15 @@ struct ClusterRestore {
 
 enum ClusterRestoreReport {
     static func plan(_ plan: ClusterRestoreView, _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("TABLE"), .text("AS OF"), .text("KIND"), .number("SHARDS"), .number("READS"),
-        ])
-        for entry in plan.tables {
-            table.add([
+        let columns: [TextTable.Column] = [
+            "TABLE", "AS OF", "KIND", .number("SHARDS"), .number("READS"),
+        ]
+        let table = palette.table(plan.tables, columns) { entry in
+            [
                 entry.table, Clock.text(entry.at),
                 "\(entry.partitioning) \(entry.engine)", "\(entry.shards)",
                 Quantity.bytes(entry.bytes),
-            ])
+            ]
         }
         let lacks = plan.tables.compactMap { entry in
             entry.mayLack.value.map {
@@ -292,7 +288,7 @@ enum ClusterRestoreReport {
         return [
             "cluster \(plan.cluster), last backed up at "
                 + Clock.text(plan.newest)
-        ] + table.lines(palette) + warnings
+        ] + table + warnings
             + plan.problems.map { palette.bad($0.problem) }
             + incompleteKeys(plan.incompleteKeys ?? [], palette)
     }
@@ -301,9 +297,10 @@ enum ClusterRestoreReport {
         _ keys: [ClusterRestoreView.IncompleteKey], _ palette: Palette
     ) -> [String] {
         guard !keys.isEmpty else { return [] }
-        var table = TextTable([.text("TABLE"), .text("STATE"), .text("KEY")])
         let shown = keys.prefix(100)
-        for entry in shown { table.add([entry.table, entry.state, entry.key]) }
-        return table.lines(palette) + (keys.count > shown.count ? ["-o json lists more keys"] : [])
+        let table = palette.table(shown, ["TABLE", "STATE", "KEY"]) { entry in
+            [entry.table, entry.state, entry.key]
+        }
+        return table + (keys.count > shown.count ? ["-o json lists more keys"] : [])
     }
 }

@@ -23,9 +23,9 @@ enum ClusterRestoreCommand {
             "backup restore --from s3://backups/prod --credentials read-only.ini",
         ],
         run: { (invocation) throws(Failure) in
-            guard invocation.has("from") || invocation.has("data-from") else {
-                throw invocation.usage("--from is missing: the lost cluster's backup.destination")
-            }
+            try invocation.require(
+                invocation.has("from") || invocation.has("data-from"),
+                "--from is missing: the lost cluster's backup.destination")
             do throws(Failure) {
                 return try ClusterRestore(invocation).run()
             } catch {

@@ -33,11 +33,10 @@ enum OfflineDataVerification {
             state.cluster == id ? try? InheritedMetadata(state.records).tables(asOf: state.at) : nil
         }
         defer { ProgressLine.clear() }
-        return try failing { () throws(DatabaseError) in
-            let result = try backup.archive(of: id).verifyOffline(
-                tables, now: Clock.now, BackupJob.showProgress)
-            return DataVerificationView(result, destination: backup.store.description)
-        }
+        let result = try failing(
+            library: backup.archive(of: id).verifyOffline(
+                tables, now: Clock.now, BackupJob.showProgress))
+        return DataVerificationView(result, destination: backup.store.description)
     }
 
     private static func chooseCluster(in backup: DataBackupDestination, _ wanted: String?)
@@ -47,7 +46,7 @@ enum OfflineDataVerification {
         if let wanted, id == nil {
             throw Failure(.usage, "--cluster takes 16 hexadecimal digits, not '\(wanted)'")
         }
-        let found = try failing { () throws(DatabaseError) in try backup.clusters() }
+        let found = try failing(library: backup.clusters())
         if let id, found.contains(id) { return id }
         if id == nil, found.count == 1 { return found[0] }
         let names = found.map { hex($0) }.joined(separator: ", ")
@@ -62,14 +61,14 @@ enum OfflineDataVerification {
 
 extension DataBackupReport {
     static func verification(_ result: DataVerificationView, _ palette: Palette) -> [String] {
-        var table = TextTable([.text("TABLE"), .text("BACKUP"), .text("LATEST RESTORABLE TIME")])
-        for line in result.tables {
+        let columns: [TextTable.Column] = ["TABLE", "BACKUP", "LATEST RESTORABLE TIME"]
+        let table = palette.table(result.tables, columns) { line in
             // With milliseconds, because --at rounds a whole second up.
             let latest = Sequencer(endOf: line.latestRestorable * 1_000_000).utc
-            table.add([
+            return [
                 line.name, line.isComplete ? "complete" : palette.bad("incomplete"),
                 line.latestRestorable == 0 ? "none" : latest,
-            ])
+            ]
         }
         let findings = result.findings
         let verdict =
@@ -80,7 +79,7 @@ extension DataBackupReport {
         let problems = findings.map {
             palette.bad("\($0.name): \($0.problem)")
         }
-        return (result.tables.isEmpty ? [] : table.lines(palette)) + problems + [
+        return (result.tables.isEmpty ? [] : table) + problems + [
             "\(Quantity.of(result.objects, "object")), \(Quantity.bytes(result.bytes)) read: \(verdict)"
         ]
     }

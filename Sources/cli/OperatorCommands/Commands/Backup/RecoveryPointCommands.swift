@@ -15,7 +15,10 @@ enum RecoveryPointCommands {
             path: ["backup", "points"],
             summary: "list the recovery window of each table, and the flushes and drops",
             examples: ["backup points --dir /tmp/rk", "backup points --dir /tmp/rk -o json"],
-            run: listDataBackup),
+            run: { (invocation) throws(Failure) in
+                let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
+                return invocation.output.print(list, DataBackupReport.list)
+            }),
         Command(
             path: ["backup", "drill"],
             summary: "test the backup: restore a table, compare it, and drop the copy",
@@ -75,12 +78,6 @@ enum RecoveryPointCommands {
 
     // MARK: Recovery points
 
-    private static func listDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
-        invocation.output.print(list, DataBackupReport.list)
-        return .ok
-    }
-
     private static func pinRecoveryPoint(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let request = API.KeepRecoveryPoint(
             at: try invocation.dataRecoveryPoint(), enabled: !invocation.has("end"),
@@ -98,9 +95,9 @@ enum RecoveryPointCommands {
         guard let name = invocation.string("as") else {
             throw invocation.usage("--as is required: the name of the restored table")
         }
-        if invocation.has("dry-run"), invocation.has("wait") {
-            throw invocation.usage("--wait cannot be used with --dry-run")
-        }
+        try invocation.require(
+            !invocation.has("dry-run") || !invocation.has("wait"),
+            "--wait cannot be used with --dry-run")
         let request = API.PlanTableRestore(
             table: invocation.positionals[0], name: name, at: try invocation.recoveryPoint(),
             from: invocation.string("from"), to: invocation.string("to"),
@@ -111,8 +108,7 @@ enum RecoveryPointCommands {
             EarlierFlush.warn(of: plan.table, before: plan.moment, cluster)
         }
         guard !invocation.has("dry-run") else {
-            invocation.output.print(plan, DataBackupReport.plan)
-            return .ok
+            return invocation.output.print(plan, DataBackupReport.plan)
         }
         if Deletion.Kind.allCases.contains(where: { invocation.has($0.pointName) }) {
             Terminal.say("recovery point: \(Clock.text(plan.at))")
@@ -180,17 +176,17 @@ enum DataBackupReport {
                     "without backup.destination or data-backup.to: \(without.joined(separator: ", "))"
                 ))
         }
-        var table = TextTable([
-            .number("GROUP"), .text("SENT BY"), .number("AT RISK"), .number("RANGES LACKING"),
-        ])
-        for group in status.groups {
+        let columns: [TextTable.Column] = [
+            .number("GROUP"), "SENT BY", .number("AT RISK"), .number("RANGES LACKING"),
+        ]
+        let table = palette.table(status.groups, columns) { group in
             let lag = Double(group.lagMillis) / 1_000
-            table.add([
+            return [
                 "\(group.group)", group.node.value ?? "none",
                 lag < 1 ? "< 1 s" : Quantity.duration(seconds: lag), "\(group.pagesDue)",
-            ])
+            ]
         }
-        return lines + [""] + table.lines(palette)
+        return lines + [""] + table
     }
 
     private static func trial(_ trial: TrialView?, _ palette: Palette) -> String {
@@ -201,22 +197,19 @@ enum DataBackupReport {
     }
 
     static func list(_ list: DataBackupListView, _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("TABLE"), .number("ID"), .text("KIND"), .text("DROPPED"), .text("FROM"),
-            .text("TO"),
-        ])
-        for entry in list.tables {
+        let columns: [TextTable.Column] = ["TABLE", .number("ID"), "KIND", "DROPPED", "FROM", "TO"]
+        let table = palette.table(list.tables, columns) { entry in
             let until = entry.until
             let oldest = entry.oldest
-            table.add([
+            return [
                 entry.name, "\(entry.id)",
                 "\(entry.partitioning) \(entry.engine)",
                 until == 0 ? "-" : Clock.text(until),
                 oldest == 0 ? palette.bad("nothing") : Clock.text(oldest),
                 oldest == 0 ? "-" : Clock.text(entry.newest),
-            ])
+            ]
         }
-        var lines = table.lines(palette)
+        var lines = table
         for kept in list.kept {
             lines.append(
                 "kept: \(Clock.text(kept.at)) \(kept.moment) \(kept.note)")
@@ -231,10 +224,11 @@ enum DataBackupReport {
         _ all: [DataBackupListView.DeletionLine], _ palette: Palette
     ) -> [String] {
         guard !all.isEmpty else { return [] }
-        var table = TextTable([.text("EVENT"), .text("OF"), .text("TIME"), .text("UNDO WITH --at")])
         let shown = all.prefix(20)
-        for line in shown { table.add([line.kind, line.table, Clock.text(line.at), line.point]) }
-        return [""] + table.lines(palette)
+        let table = palette.table(shown, ["EVENT", "OF", "TIME", "UNDO WITH --at"]) { line in
+            [line.kind, line.table, Clock.text(line.at), line.point]
+        }
+        return [""] + table
             + (all.count > shown.count ? ["-o json lists earlier ones"] : [])
     }
 
@@ -247,10 +241,7 @@ enum DataBackupReport {
     }
 
     static func plan(_ plan: RestorePlanView, _ palette: Palette) -> [String] {
-        let time = plan.seconds.value.map {
-            "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
-        }
-        return [
+        [
             palette.strong("plan")
                 + ": table \(plan.table) of \(Clock.text(plan.at)) as "
                 + plan.name,
@@ -260,7 +251,7 @@ enum DataBackupReport {
                 + "\(plan.replicas) replicas"
                 + (plan.isLeaderless ? ", quorum table" : ""),
             "  reads    \(Quantity.bytes(plan.bytes))",
-            "  takes    " + (time ?? "unknown: no copy has been timed yet"),
+            PlanReport.durationLine(seconds: plan.seconds.value),
         ] + (plan.mayLack.value.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
 }

@@ -29,9 +29,7 @@ extension Invocation {
     func recoveryPoint() throws(Failure) -> String {
         let names = Deletion.Kind.allCases.map(\.pointName)
         let given = names.filter { has($0) }
-        guard given.count < 2 else {
-            throw usage("--before-flush cannot be used with --before-drop")
-        }
+        try require(given.count < 2, "--before-flush cannot be used with --before-drop")
         if let name = given.first { return has("at") ? "\(name):\(try dataRecoveryPoint())" : name }
         // As kvctl backup points shows it.
         if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {

@@ -46,7 +46,7 @@ struct RestoreAccess: Sendable {
         var secrets = RestoreSecrets()
         secrets.encryptionKeys = keys.text
         guard location.hasPrefix("s3://") else { return secrets }
-        let found = try failing { () throws(DatabaseError) in try S3Keys.find(credentials) }
+        let found = try failing(library: S3Keys.find(credentials))
         secrets.accessKeyId = found.access
         secrets.secretAccessKey = found.secret
         secrets.sessionToken = found.token
@@ -75,9 +75,7 @@ struct RestoreAccess: Sendable {
                 usleep(Self.tickMicroseconds)
             }
         }
-        renewal.thread = try failing { () throws(DatabaseError) in
-            try NamedThread(name: "restore-secrets", body)
-        }
+        renewal.thread = try failing(library: NamedThread(name: "restore-secrets", body))
         return renewal
     }
 }

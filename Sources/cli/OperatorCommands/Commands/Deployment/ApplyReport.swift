@@ -62,7 +62,7 @@ struct ApplyReport {
     mutating func finish(_ plan: ApplyPlan, _ cluster: ClusterFacts, context: String?) {
         fields["complete"] = .bool(plan.unreachable.isEmpty)
         fields["verdict"] = .string(cluster.verdict)
-        fields["context"] = context.map(JSONValue.string) ?? .null
+        fields["context"] = .text(context)
         let counts = [
             Quantity.of(cluster.controllers.count, "controller"),
             Quantity.of(cluster.nodes.count, "node"),
@@ -144,10 +144,9 @@ struct ApplyReport {
     private static func json(
         _ key: String, _ kind: String, _ host: String?, _ text: String, _ details: [String]
     ) -> JSONValue {
-        .object([
-            key: .string(kind), "host": host.map(JSONValue.string) ?? .null,
-            "message": .string(text),
-            "diff": .array(details.map(JSONValue.string)),
-        ])
+        [
+            key: .string(kind), "host": .text(host), "message": .string(text),
+            "diff": .texts(details),
+        ]
     }
 }

@@ -21,7 +21,7 @@ enum ClusterApplyCommand {
             """,
         positionals: [DeploymentFlags.file],
         flags: [
-            DeploymentFlags.dryRun, DeploymentFlags.yes, PasswordInput.flag,
+            DeploymentFlags.dryRun, .yes, PasswordInput.flag,
             .toggle("overwrite", "replace files that were edited on the hosts"),
             .option("rejoin", "HOST", "rebuild a host that has lost its data; may be repeated"),
             .toggle("allow-downtime", "restart daemons even if the cluster cannot spare them"),
@@ -55,7 +55,7 @@ private final class ApplyCommand {
                 "--rejoin: there is no host \(unknown) in \(invocation.topologyPath)")
         }
         (self.invocation, self.topology, admin) = (invocation, topology, options.admin)
-        request = try deploying { () throws(DeployError) in try .init(topology, options) }
+        request = try deploying(.init(topology, options))
         report = ApplyReport(invocation, topology)
         if let name = invocation.string("context"), let saved = try Contexts.read().contexts[name],
             !topology.controllerAddresses.contains(where: {
@@ -74,9 +74,8 @@ private final class ApplyCommand {
     func run() throws(Failure) -> ExitCode {
         let fleet = try Fleet(invocation, topology.sshTargets)
         defer { fleet.close() }
-        try deploying { () throws(DeployError) in
-            try fleet.lock(command: "apply", controllers: topology.controllerHosts.map(\.name))
-        }
+        try deploying(
+            fleet.lock(command: "apply", controllers: topology.controllerHosts.map(\.name)))
         defer { report.printDocument() }
         var apply = try planAndRun(fleet)
         var code = ExitCode.ok
@@ -86,9 +85,9 @@ private final class ApplyCommand {
                 throw Failure(
                     .unhealthy, "the controllers answer only intermittently; run the command again")
             }
-            let cluster = try deploying { () throws(DeployError) in try apply.settle() }
+            let cluster = try deploying(apply.settle())
             report.finish(apply.plan, cluster, context: logIn(apply))
-            if cluster.verdict == "unavailable" { code = .unhealthy }
+            if ClusterVerdict(rawValue: cluster.verdict) == .unavailable { code = .unhealthy }
         }
         guard apply.plan.unreachable.isEmpty else {
             throw Failure(
@@ -100,7 +99,7 @@ private final class ApplyCommand {
     }
 
     private func planAndRun(_ fleet: Fleet) throws(Failure) -> ClusterApply {
-        var apply = try deploying { () throws(DeployError) in try ClusterApply(request, fleet) }
+        var apply = try deploying(ClusterApply(request, fleet))
         let plan = apply.plan
         for (_, failure) in fleet.failures.sorted(by: { $0.key < $1.key }) {
             Terminal.say(failure.description)
@@ -110,7 +109,7 @@ private final class ApplyCommand {
             let isUnreachable = plan.refusals.allSatisfy { $0.code == .unreachable }
             throw Failure(isUnreachable ? .unreachable : .refused, "the file was not applied")
         }
-        if !invocation.has("skip-checks"), let checks = try deploying(apply.check) {
+        if !invocation.has("skip-checks"), let checks = try deploying(apply.check()) {
             report.show(checks)
             guard checks.blockers.isEmpty else {
                 throw Failure(
@@ -134,7 +133,7 @@ private final class ApplyCommand {
         }
         // A prompt can stay open for any time, and the lock stops only other deployment commands.
         if hasPrompted {
-            apply = try deploying { () throws(DeployError) in try ClusterApply(request, fleet) }
+            apply = try deploying(ClusterApply(request, fleet))
             guard apply.plan.rows == plan.rows else {
                 throw Failure(
                     .refused,
@@ -170,7 +169,7 @@ private final class ApplyCommand {
                 try contexts.write()
             }
             guard isSecure, saved == nil || password != nil else { return label }
-            let fingerprint = try deploying(apply.fingerprint)
+            let fingerprint = try deploying(apply.fingerprint())
             guard let fingerprint, let digest = try? HexText.decode(fingerprint) else { return nil }
             let isKnown = apply.plan.newAdmin != nil || apply.cluster?.users.contains(admin) == true
             report.loginCommand =

@@ -69,7 +69,7 @@ enum CheckOutput {
             report.findings.map {
                 .object([
                     "severity": .string($0.severity.rawValue), "code": .string($0.code.rawValue),
-                    "host": $0.host.map(JSONValue.string) ?? .null, "message": .string($0.message),
+                    "host": .text($0.host), "message": .string($0.message),
                     "remedy": .string($0.remedy),
                 ])
             })
@@ -100,28 +100,23 @@ private struct HostSummary {
     }
 
     var json: JSONValue {
-        .object([
-            "name": .string(name), "result": .string(result),
-            "system": system.map(JSONValue.string) ?? .null,
-            "version": version.map(JSONValue.string) ?? .null,
-            "freeBytes": freeBytes.map(JSONValue.unsigned) ?? .null,
+        [
+            "name": .string(name), "result": .string(result), "system": .text(system),
+            "version": .text(version), "freeBytes": freeBytes.map(JSONValue.unsigned) ?? .null,
             "fsyncMicroseconds": fsyncMicroseconds.map(JSONValue.unsigned) ?? .null,
-        ])
+        ]
     }
 
     static func table(_ hosts: [HostSummary], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("HOST"), .text("SYSTEM"), .text("INSTALLED"), .number("DISK FREE"),
-            .number("FSYNC"),
-            .text("RESULT"),
-        ])
-        for host in hosts {
+        let columns: [TextTable.Column] = [
+            "HOST", "SYSTEM", "INSTALLED", .number("DISK FREE"), .number("FSYNC"), "RESULT",
+        ]
+        return palette.table(hosts, columns) { host in
             let fsync = host.fsyncMicroseconds.map { Quantity.decimal(Double($0) / 1_000) + " ms" }
-            table.add([
+            return [
                 host.name, host.system ?? "-", host.version ?? "-", Quantity.bytes(host.freeBytes),
                 fsync ?? "-", host.result,
-            ])
+            ]
         }
-        return table.lines(palette)
     }
 }

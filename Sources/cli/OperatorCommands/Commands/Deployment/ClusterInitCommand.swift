@@ -35,9 +35,8 @@ private struct ClusterInit {
     private var path: String { invocation.topologyPath }
 
     func run() throws(Failure) -> ExitCode {
-        if let flag = ["dir", "controllers"].first(where: invocation.has) {
-            throw invocation.usage("--\(flag) does not apply: name a controller's host with --from")
-        }
+        try invocation.reject(
+            ["dir", "controllers"], "does not apply: name a controller's host with --from")
         guard path == "-" || access(path, F_OK) != 0 else {
             throw Failure(.refused, "\(path) exists; remove it, or name another file")
         }
@@ -52,9 +51,9 @@ private struct ClusterInit {
         for warning in warnings { Terminal.say("warning: \(warning)") }
         let document = JSONValue.object([
             "file": .string(path), "text": .string(text),
-            "warnings": .array(warnings.map(JSONValue.string)),
+            "warnings": .texts(warnings),
         ])
-        invocation.output.print(document) { _ in
+        return invocation.output.print(document) { _ in
             guard path != "-" else {
                 return text.dropLast().split(separator: "\n", omittingEmptySubsequences: false).map(
                     String.init)
@@ -64,30 +63,24 @@ private struct ClusterInit {
                 ?? "enter your hosts"
             return ["wrote \(path); \(step), then run: \(Shell.kvctl("cluster apply", path))"]
         }
-        return .ok
     }
 
     private func survey() throws(Failure) -> Adoption {
         let destinations = Set(invocation.strings("from")).sorted()
-        guard destinations.allSatisfy(TopologyFile.isSSHDestination) else {
-            throw invocation.usage("each --from takes one HOST, USER@HOST or ssh://USER@HOST:PORT")
-        }
+        try invocation.require(
+            destinations.allSatisfy(TopologyFile.isSSHDestination),
+            "each --from takes one HOST, USER@HOST or ssh://USER@HOST:PORT")
         let fleet = try Fleet(invocation, destinations.map { SSHTarget(name: $0, destination: $0) })
         defer { fleet.close() }
-        return try deploying { () throws(DeployError) in
-            try ClusterSurvey(fleet).run(from: destinations)
-        }
+        return try deploying(ClusterSurvey(fleet).run(from: destinations))
     }
 
     private func create(_ text: String) throws(Failure) {
-        func failure() -> Failure {
-            Failure(.failure, "cannot write \(path): \(String(cString: strerror(errno)))")
-        }
-        guard let file = fopen(path, "wxe") else { throw failure() }
+        guard let file = fopen(path, "wxe") else { throw Failure.system("cannot write \(path)") }
         let isWritten = fputs(text, file) >= 0
         guard fclose(file) == 0, isWritten else {
             defer { unlink(path) }
-            throw failure()
+            throw Failure.system("cannot write \(path)")
         }
     }
 }

@@ -8,8 +8,8 @@ import TopologyFile
 
 enum DeploymentFlags {
     static let file = Positional(name: "FILE", isRequired: false)
+    static let fileSelectsCluster = "does not apply: the topology file selects the cluster"
     static let dryRun = Flag.toggle("dry-run", "show the plan, and change nothing")
-    static let yes = Flag.toggle("yes", "do not ask for confirmation")
 
     static let ssh: [Flag] = [
         .option("ssh-config", "FILE", "use this SSH configuration instead of ~/.ssh/config"),
@@ -28,10 +28,7 @@ extension Invocation {
 extension Topology {
     init(_ invocation: Invocation) throws(Failure) {
         // Ignoring these would act on another cluster than the operator has in mind.
-        if let flag = ["dir", "controllers"].first(where: invocation.has) {
-            throw invocation.usage(
-                "--\(flag) does not apply: the topology file selects the cluster")
-        }
+        try invocation.reject(["dir", "controllers"], DeploymentFlags.fileSelectsCluster)
         do {
             self = try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
         } catch {
@@ -63,13 +60,11 @@ extension SSHOptions {
         self.init()
         configFile = invocation.string("ssh-config")
         if let configFile, configFile != "none", access(configFile, R_OK) != 0 {
-            throw invocation.usage("cannot read \(configFile): \(String(cString: strerror(errno)))")
+            throw invocation.usage(Failure.system("cannot read \(configFile)").message)
         }
         parallelism = try invocation.int("parallel", in: 1...256) ?? parallelism
         if let seconds = try invocation.seconds("ssh-timeout") {
-            guard 1...3_600 ~= seconds else {
-                throw invocation.usage("--ssh-timeout must be from 1s to 1h")
-            }
+            try invocation.require(1...3_600 ~= seconds, "--ssh-timeout must be from 1s to 1h")
             connectSeconds = Int(seconds.rounded(.up))
         }
         mayPrompt = Terminal.inputIsTTY || getenv("SSH_ASKPASS") != nil
@@ -102,8 +97,10 @@ extension Failure {
     }
 }
 
-/// Runs `body`, and turns its error into a `Failure`.
-func deploying<Result>(_ body: () throws(DeployError) -> Result) throws(Failure) -> Result {
+/// Evaluates a deployment step, and converts its error to a `Failure`.
+func deploying<Result>(_ body: @autoclosure () throws(DeployError) -> Result) throws(Failure)
+    -> Result
+{
     do throws(DeployError) {
         return try body()
     } catch {

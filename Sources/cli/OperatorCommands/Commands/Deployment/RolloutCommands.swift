@@ -64,7 +64,7 @@ enum RolloutCommands {
             .option(
                 "timeout", "TIME", "limit of each wait, such as a node's catch-up; default: 10m"),
             .toggle("allow-downtime", "also restart daemons that the cluster cannot spare"),
-            DeploymentFlags.dryRun, DeploymentFlags.yes,
+            DeploymentFlags.dryRun, .yes,
         ] + DeploymentFlags.ssh
 }
 
@@ -80,13 +80,10 @@ struct RolloutCommand {
     private let required: [String]
 
     init(_ verb: Verb, _ invocation: Invocation) throws(Failure) {
-        guard !invocation.has("packages") || !invocation.has("to") else {
-            throw invocation.usage("--packages and --to exclude each other")
-        }
-        guard !invocation.has("context") else {
-            throw invocation.usage(
-                "--context does not apply: the topology file selects the cluster")
-        }
+        try invocation.require(
+            !invocation.has("packages") || !invocation.has("to"),
+            "--packages and --to exclude each other")
+        try invocation.reject(["context"], DeploymentFlags.fileSelectsCluster)
         (self.verb, self.invocation) = (verb, invocation)
         topology = try Topology(invocation)
         source =
@@ -113,11 +110,10 @@ struct RolloutCommand {
     func run() throws(Failure) -> ExitCode {
         let fleet = try Fleet(invocation, topology.sshTargets)
         defer { fleet.close() }
-        try deploying { () throws(DeployError) in
-            for host in required { _ = try fleet.session(host) }
-            guard !invocation.has("dry-run") else { return }
-            try fleet.lock(
-                command: verb.rawValue, controllers: topology.controllerHosts.map(\.name))
+        for host in required { _ = try deploying(fleet.session(host)) }
+        if !invocation.has("dry-run") {
+            let controllers = topology.controllerHosts.map(\.name)
+            try deploying(fleet.lock(command: verb.rawValue, controllers: controllers))
         }
         return try run(on: fleet, isConfirmed: invocation.has("yes"))
     }
@@ -125,17 +121,13 @@ struct RolloutCommand {
     private func run(on fleet: Fleet, isConfirmed: Bool) throws(Failure) -> ExitCode {
         let calls = ClusterCalls(topology, fleet)
         let executor = RolloutExecutor(topology, fleet, calls)
-        let hosts = try deploying(executor.inspectHosts)
-        try deploying { () throws(DeployError) in
-            if let lost = required.compactMap({ fleet.failures[$0] }).first { throw lost }
-            try Inventory.requireOneCluster(topology, hosts)
-        }
-        let change = try deploying { () throws(DeployError) in try packageChange(hosts, calls) }
+        let hosts = try deploying(executor.inspectHosts())
+        if let lost = required.compactMap({ fleet.failures[$0] }).first { throw Failure(lost) }
+        try deploying(Inventory.requireOneCluster(topology, hosts))
+        let change = try deploying(packageChange(hosts, calls))
         var request = request
         request.goal = change?.goal ?? request.goal
-        let plan = try deploying { () throws(DeployError) in
-            try executor.plan(request, hosts: hosts)
-        }
+        let plan = try deploying(executor.plan(request, hosts: hosts))
         let report = RolloutReport(
             verb: verb, invocation: invocation, topology: topology, plan: plan, hosts: hosts)
         if invocation.has("dry-run") {
@@ -147,8 +139,7 @@ struct RolloutCommand {
             try Confirmation(isGiven: isConfirmed).require(
                 "daemons of \(topology.name) will restart", word: verb.rawValue)
         }
-        try deploying { () throws(DeployError) in try change?.prepare(plan, topology, fleet, calls)
-        }
+        try deploying(change?.prepare(plan, topology, fleet, calls))
         if let stop = executor.run(plan, hosts: hosts) {
             report.print(stop)
             if verb == .upgrade, !isConfirmed, !invocation.wantsJSON {
@@ -164,9 +155,7 @@ struct RolloutCommand {
             return .unreachable
         }
         if change != nil {
-            try deploying { () throws(DeployError) in
-                try PackageChange.releaseHold(executor.inspectHosts(), fleet, calls)
-            }
+            try deploying(PackageChange.releaseHold(executor.inspectHosts(), fleet, calls))
         }
         report.printCompletion(
             format: verb == .upgrade ? try? calls.call("upgrade status")["summary"].string : nil)

@@ -80,39 +80,37 @@ struct RolloutReport {
                 (others.isEmpty ? "" : " from " + others.joined(separator: ", ")) + " to \(build)"
         }
         if plan.isResumed, verb != .rollback { title += ", continuing an earlier run" }
-        var table = TextTable([.number("STAGE"), .text("HOSTS"), .text("RESTARTS"), .text("WATCH")])
-        for (index, stage) in plan.stages.enumerated() {
+        let columns: [TextTable.Column] = [.number("STAGE"), "HOSTS", "RESTARTS", "WATCH"]
+        let table = palette.table(plan.stages.enumerated(), columns) { index, stage in
             let restarts = stage.batches.map { $0.map(\.name).joined(separator: " + ") }.joined(
                 separator: ", ")
-            table.add([
+            return [
                 "\(index + 1)", stage.hosts.joined(separator: ", "),
                 restarts.isEmpty ? "-" : restarts,
                 stage.isCanary ? "\(plan.request.watch.millisecondsRoundedUp / 1_000) s" : "-",
-            ])
+            ]
         }
-        return [title] + table.lines(palette) + warnings
+        return [title] + table + warnings
     }
 
     private func document(_ outcome: String, _ stop: RolloutStop? = nil) -> JSONValue {
-        func list(_ words: [String]) -> JSONValue { .array(words.map(JSONValue.string)) }
-        func text(_ word: String?) -> JSONValue { word.map(JSONValue.string) ?? .null }
         let stages = plan.stages.map { stage in
             JSONValue.object([
-                "hosts": list(stage.hosts), "daemons": list(stage.batches.joined().map(\.name)),
+                "hosts": .texts(stage.hosts), "daemons": .texts(stage.batches.joined().map(\.name)),
                 "watched": .bool(stage.isCanary),
             ])
         }
         let reason = stop.map { stop in
             JSONValue.object([
-                "cause": text(stop.cause.rawValue), "host": text(stop.error.host),
-                "message": text(stop.error.message),
+                "cause": .text(stop.cause.rawValue), "host": .text(stop.error.host),
+                "message": .text(stop.error.message),
             ])
         }
         return .object([
-            "outcome": text(outcome), "version": text(plan.request.build?.version),
+            "outcome": .text(outcome), "version": .text(plan.request.build?.version),
             "resumed": .bool(plan.isResumed),
-            "stages": .array(stages), "warnings": list(plan.warnings), "stop": reason ?? .null,
-            "rollback": text(verb == .upgrade ? rollbackCommand : nil),
+            "stages": .array(stages), "warnings": .texts(plan.warnings), "stop": reason ?? .null,
+            "rollback": .text(verb == .upgrade ? rollbackCommand : nil),
         ])
     }
 }

@@ -133,7 +133,7 @@ struct DebugBundle {
                 _ = fetch(page, words + ".json")
             }
         }
-        if let log = daemon.log.flatMap(tail) {
+        if let log = daemon.log.flatMap({ LocalFiles.tail(of: $0, bytesMax: logBytesMax) }) {
             files.append(File(name: "\(daemon.name)/log.txt", text: log))
         }
         return (files, gaps)
@@ -142,29 +142,18 @@ struct DebugBundle {
     /// The daemons that the controller knows or, for a playground, those in its file.
     static func daemons(_ status: StatusView?, directory: String?) -> [Daemon] {
         if let directory, let file = try? PlaygroundFile(directory: directory) {
-            let addresses =
+            let addresses: [(name: String, admin: String)] =
                 file.controllers.map { ($0.name, $0.admin) }
                 + file.routers.map { ($0.name, $0.admin) }
                 + file.nodes.map { ($0.name, $0.admin) }
             return addresses.map {
-                Daemon(name: $0.0, admin: $0.1, log: "\(directory)/logs/\($0.0).log")
+                Daemon(name: $0.name, admin: $0.admin, log: "\(directory)/logs/\($0.name).log")
             }
         }
         guard let status else { return [] }
         return Cluster.daemons(in: status).map {
             Daemon(name: $0.name, admin: $0.admin, log: nil)
         }
-    }
-
-    /// The newest part of a log; nil when there is none.
-    private static func tail(ofFile path: String) -> String? {
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { return nil }
-        defer { close(file) }
-        let start = max(0, lseek(file, 0, SEEK_END) - off_t(logBytesMax))
-        var bytes = [UInt8](repeating: 0, count: logBytesMax)
-        let count = pread(file, &bytes, bytes.count, start)
-        return count < 0 ? nil : String(decoding: bytes[..<count], as: UTF8.self)
     }
 
     // MARK: Packing

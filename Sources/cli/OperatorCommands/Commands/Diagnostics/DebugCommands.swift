@@ -76,9 +76,8 @@ enum DebugCommands {
             }
             address = daemon.admin
         }
-        let page = try failing { () throws(ClientError) in
-            try AdminPage.get(path, from: address, identity: identity, deadline: cluster.deadline)
-        }
+        let page = try failing(
+            AdminPage.get(path, from: address, identity: identity, deadline: cluster.deadline))
         Terminal.data(page.body, end: page.body.hasSuffix("\n") ? "" : "\n")
         return page.status == 200 ? .ok : .failure
     }
@@ -92,33 +91,24 @@ enum DebugCommands {
         }
         let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         guard access(folder, W_OK) == 0 else {
-            throw Failure(
-                .refused, "cannot write to \(folder): \(String(cString: strerror(errno)))")
+            throw .system("cannot write to \(folder)", .refused)
         }
-        let progress = { @Sendable (words: String) in
-            ProgressLine.show(words)
-        }
-        var bundle = try DebugBundle(invocation, progress: progress)
+        var bundle = try DebugBundle(invocation) { ProgressLine.show($0) }
         guard !bundle.files.isEmpty else {
-            progress("")
+            ProgressLine.clear()
             throw Failure(
                 .unreachable,
                 "no daemon responded: \(bundle.gaps.first?.reason ?? "no daemon is known")")
         }
         if invocation.has("redact-keys") { bundle.redactKeys() }
-        progress("packing \(Quantity.of(bundle.files.count, "file"))")
+        ProgressLine.show("packing \(Quantity.of(bundle.files.count, "file"))")
         let summary = bundle.summary(madeAt: time, by: "kvctl \(BuildInfo.text)")
         bundle.add("summary.json", summary.encoded(pretty: true) + "\n")
         try bundle.pack(into: path, name: name)
-        progress("")
-        if invocation.wantsJSON {
-            Terminal.data(
-                JSONValue.object(["archive": .string(path), "summary": summary])
-                    .encoded(pretty: true))
-        } else {
+        ProgressLine.clear()
+        return invocation.output.print(["archive": .string(path), "summary": summary]) { _ in
             for gap in bundle.gaps { Terminal.say("missing: \(gap.name): \(gap.reason)") }
-            Terminal.data("\(path): \(Quantity.of(bundle.files.count, "file"))")
+            return ["\(path): \(Quantity.of(bundle.files.count, "file"))"]
         }
-        return .ok
     }
 }

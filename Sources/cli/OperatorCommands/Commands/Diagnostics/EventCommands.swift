@@ -96,9 +96,8 @@ enum EventCommands {
     private static func compare(
         _ request: API.CompareState, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
-        if let other = ["since", "until", "kind", "steps", "search"].first(where: invocation.has) {
-            throw invocation.usage("--\(other) cannot be combined with --compare")
-        }
+        try invocation.reject(
+            ["since", "until", "kind", "steps", "search"], "cannot be combined with --compare")
         return try invocation.output.show(
             QuerySubject.restrict(request, invocation), from: Cluster(invocation)
         ) { comparison, palette in
@@ -151,12 +150,11 @@ enum EventReport {
             "compared with \(time.clock) on \(time.day)"
                 + (differences.isEmpty ? ": nothing differs" : ""))
         guard !differences.isEmpty else { return lines }
-        var table = TextTable([.text("WHAT"), .text("THEN"), .text("NOW"), .text("CHANGED")])
-        for one in differences {
+        let table = palette.table(differences, ["WHAT", "THEN", "NOW", "CHANGED"]) { one in
             let cells = [one.what, one.then, one.now].map { TextTable.plain($0) }
-            table.add(cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one.at)])
+            return cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one.at)]
         }
-        return lines + table.lines(palette)
+        return lines + table
     }
 
     private static func words(_ entry: TimelineEntryView, _ palette: Palette) -> String {
@@ -180,10 +178,10 @@ enum EventReport {
         // The text of a refusal already states the outcome.
         let isRefusal =
             entry.events.first.map { $0.type == "refused" } ?? LegacyText.isRefusal(text)
-        if outcome != "done", outcome != "refused" || !isRefusal {
+        if command.knownOutcome != .done, command.knownOutcome != .refused || !isRefusal {
             text = text.isEmpty ? outcome : "\(outcome): \(text)"
         }
-        let result = outcome == "done" ? text : palette.warning(text)
+        let result = command.knownOutcome == .done ? text : palette.warning(text)
         return TextTable.plain("\(who): \(requested)") + (result.isEmpty ? "" : "; \(result)")
     }
 

@@ -42,7 +42,7 @@ enum RunbookCommand {
             page = try Cluster(invocation).call(request)
         } catch {
             // Some runbooks cover exactly this outage.
-            guard error.isOfNoController, !invocation.wantsJSON,
+            guard error.isTransient, !invocation.wantsJSON,
                 let text = installedPage(invocation.positionals[0])
             else { throw error }
             Terminal.data(text)
@@ -50,10 +50,7 @@ enum RunbookCommand {
                 error.code,
                 "\(error.message)\nshowing the locally installed runbook, without live diagnostics")
         }
-        guard !invocation.wantsJSON else {
-            Terminal.data(page.json.encoded(pretty: true))
-            return .ok
-        }
+        guard !invocation.wantsJSON else { return invocation.output.print(page.json, line: "") }
         let palette = Palette(invocation)
         for line in head(of: page.body, palette) { Terminal.data(line) }
         for block in page.blocks {

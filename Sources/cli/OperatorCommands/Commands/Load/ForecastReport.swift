@@ -95,17 +95,14 @@ struct ForecastReport {
     }
 
     private func nodes(_ palette: Palette) -> [String] {
-        var table = TextTable(ForecastReport.columns)
-        for node in forecast.nodes {
-            table.add(
-                [node.name, palette.state(node.state)]
-                    + Self.cells(node.before, node.after, " -> "))
+        return palette.table(forecast.nodes, ForecastReport.columns) { node in
+            [node.name, palette.state(node.state)]
+                + Self.cells(node.before, node.after, " -> ")
         }
-        return table.lines(palette)
     }
 
     static let columns: [TextTable.Column] = [
-        .text("NODE"), .text("STATE"), .number("REPLICAS"), .number("LEADERS"), .number("OPS/S"),
+        "NODE", "STATE", .number("REPLICAS"), .number("LEADERS"), .number("OPS/S"),
         .number("SIZE"), .number("DISKS"),
     ]
 
@@ -157,7 +154,7 @@ struct ForecastComparison: Encodable {
     }
 
     func lines(_ palette: Palette) -> [String] {
-        var course = TextTable([.text(""), .number("FORECAST"), .number("ACTUAL")])
+        var course = TextTable(["", .number("FORECAST"), .number("ACTUAL")])
         if forecast.missedAt != nil {
             func time(_ count: UInt64?) -> String {
                 Quantity.milliseconds(count.map { Int(clamping: $0) })
@@ -172,10 +169,10 @@ struct ForecastComparison: Encodable {
             lines.append(palette.warning("the simulated failure has not happened since"))
         }
         if !course.rows.isEmpty { lines += [""] + course.lines(palette) }
-        var table = TextTable(ForecastReport.columns.filter { $0.title != "STATE" })
-        for node in nodes {
-            table.add([node.name] + ForecastReport.cells(node.forecast, node.fact, " / "))
+        let columns: [TextTable.Column] = ForecastReport.columns.filter { $0.title != "STATE" }
+        let table = palette.table(nodes, columns) { node in
+            [node.name] + ForecastReport.cells(node.forecast, node.fact, " / ")
         }
-        return lines + ["", "nodes, forecast / actual where they differ"] + table.lines(palette)
+        return lines + ["", "nodes, forecast / actual where they differ"] + table
     }
 }

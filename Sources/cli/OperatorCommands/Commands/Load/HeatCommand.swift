@@ -62,8 +62,7 @@ enum HeatCommand {
         where invocation.has(flag) && applied == nil {
             throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
         }
-        invocation.output.print(view) { HeatReport($0, table: request.table).lines($1) }
-        return .ok
+        return invocation.output.print(view) { HeatReport($0, table: request.table).lines($1) }
     }
 }
 

@@ -63,64 +63,58 @@ enum LoadReport {
     }
 
     private static func tables(_ tables: [TopView.TableLine], _ palette: Palette) -> [String] {
-        var lines = TextTable(
+        let columns: [TextTable.Column] =
             [
-                .text("TABLE"), .number("OPS/S"), .number("READS/S"), .number("WRITES/S"),
-            ] + costColumn(tables.first?.costPercent))
-        for table in tables {
-            lines.add(
-                [
-                    table.name, operations(table.reads, table.writes), Quantity.count(table.reads),
-                    Quantity.count(table.writes),
-                ] + cost(table.costPercent))
+                "TABLE", .number("OPS/S"), .number("READS/S"), .number("WRITES/S"),
+            ] + costColumn(tables.first?.costPercent)
+        return palette.table(tables, columns) { table in
+            [
+                table.name, operations(table.reads, table.writes), Quantity.count(table.reads),
+                Quantity.count(table.writes),
+            ] + cost(table.costPercent)
         }
-        return lines.lines(palette)
     }
 
     private static func groups(_ groups: [TopView.GroupLine], _ palette: Palette) -> [String] {
-        var table = TextTable(
+        let columns: [TextTable.Column] =
             [
-                .number("GROUP"), .text("LEADER"), .number("OPS/S"), .number("READS/S"),
+                .number("GROUP"), "LEADER", .number("OPS/S"), .number("READS/S"),
                 .number("WRITES/S"), .number("SHARDS"), .number("RECORDS"), .number("SIZE"),
-            ] + costColumn(groups.first?.costPercent))
-        for group in groups {
-            table.add(
-                [
-                    String(group.id),
-                    group.leader.value
-                        ?? (group.leaderless == true ? "-" : palette.bad("none")),
-                    operations(group.reads, group.writes), Quantity.count(group.reads),
-                    Quantity.count(group.writes), String(group.shards),
-                    Quantity.count(group.records), Quantity.bytes(group.bytes),
-                ] + cost(group.costPercent))
+            ] + costColumn(groups.first?.costPercent)
+        return palette.table(groups, columns) { group in
+            [
+                String(group.id),
+                group.leader.value
+                    ?? (group.leaderless == true ? "-" : palette.bad("none")),
+                operations(group.reads, group.writes), Quantity.count(group.reads),
+                Quantity.count(group.writes), String(group.shards),
+                Quantity.count(group.records), Quantity.bytes(group.bytes),
+            ] + cost(group.costPercent)
         }
-        return table.lines(palette)
     }
 
     private static func shards(_ shards: [TopView.ShardLine], _ palette: Palette) -> [String] {
         guard !shards.isEmpty else { return ["no shard is receiving requests"] }
-        var table = TextTable(
+        let columns: [TextTable.Column] =
             [
-                .number("SHARD"), .text("TABLE"), .number("OPS/S"), .key("HOTTEST KEY"),
+                .number("SHARD"), "TABLE", .number("OPS/S"), .key("HOTTEST KEY"),
                 .key("FROM"), .key("TO"), .number("GROUP"), .number("READS/S"), .number("WRITES/S"),
                 .number("RECORDS"), .number("SIZE"),
-            ] + costColumn(shards.first?.costPercent))
-        for shard in shards {
+            ] + costColumn(shards.first?.costPercent)
+        return palette.table(shards, columns) { shard in
             let hottest = shard.hottest.map {
                 "\($0) (\(shard.hottestPercent ?? 0) %)"
             }
             let start = shard.start
-            table.add(
-                [
-                    String(shard.id), shard.table, operations(shard.reads, shard.writes),
-                    hottest ?? "-",
-                    start.isEmpty ? "(first)" : start, shard.end.value ?? "(last)",
-                    String(shard.group), Quantity.count(shard.reads),
-                    Quantity.count(shard.writes), Quantity.count(shard.records.value),
-                    Quantity.bytes(shard.bytes.value),
-                ] + cost(shard.costPercent))
+            return [
+                String(shard.id), shard.table, operations(shard.reads, shard.writes),
+                hottest ?? "-",
+                start.isEmpty ? "(first)" : start, shard.end.value ?? "(last)",
+                String(shard.group), Quantity.count(shard.reads),
+                Quantity.count(shard.writes), Quantity.count(shard.records.value),
+                Quantity.bytes(shard.bytes.value),
+            ] + cost(shard.costPercent)
         }
-        return table.lines(palette)
     }
 
     /// Controllers of earlier releases report no costs.

@@ -52,27 +52,19 @@ enum WhatIfCommand {
 
     private static func whatIf(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let file = invocation.string("compare") {
-            if let other = invocation.command.flags.first(where: {
-                $0.name != "compare" && invocation.has($0.name)
-            }) {
-                throw invocation.usage(
-                    "--\(other.name) cannot be used with --compare: the scenario comes from \(file)"
-                )
-            }
+            try invocation.reject(
+                invocation.command.flags.map(\.name).filter { $0 != "compare" },
+                "cannot be used with --compare: the scenario comes from \(file)")
             return try compare(file, invocation)
         }
         var question = try readQuestion(invocation)
         let cluster = try Cluster(invocation)
         let (copy, controllers) = try clusterCopy(cluster)
-        let forecast = try answering { () throws(DatabaseError) -> Forecast in
-            let names = Names(copy, controllers)
-            for name in list("lose", invocation) { try names.lose(name, in: &question) }
-            for name in list("fill", invocation) { try names.fill(name, in: &question) }
-            return try Forecaster.response(question, about: copy, controllers)
-        }
-        invocation.output.print(JSONValue(encoding: forecast)) { palette in
-            ForecastReport(forecast).lines(palette)
-        }
+        let names = Names(copy, controllers)
+        for name in list("lose", invocation) { try simulating(names.lose(name, in: &question)) }
+        for name in list("fill", invocation) { try simulating(names.fill(name, in: &question)) }
+        let forecast = try simulating(Forecaster.response(question, about: copy, controllers))
+        invocation.output.print(local: forecast) { ForecastReport($0).lines($1) }
         if let file = invocation.string("plan") {
             try writePlan(file, forecast.advice, cluster)
             Terminal.say(
@@ -102,23 +94,20 @@ enum WhatIfCommand {
         }
         if let until = try invocation.futureTime("until") {
             let seconds = UInt64(clamping: Int(until / 1_000) - time(nil))
-            guard seconds <= Forecaster.secondsMax else {
-                throw invocation.usage("--until must be at most five years ahead")
-            }
+            try invocation.require(
+                seconds <= Forecaster.secondsMax, "--until must be at most five years ahead")
             question.seconds = max(1, seconds)
         }
         if let away = try invocation.seconds("for") {
-            guard invocation.has("lose") else {
-                throw invocation.usage(
-                    "--for requires --lose: it is the duration of the simulated failure")
-            }
+            try invocation.require(
+                invocation.has("lose"),
+                "--for requires --lose: it is the duration of the simulated failure")
             question.away = max(1, UInt64(away))
         }
         let isAsked = !list("lose", invocation).isEmpty || !list("fill", invocation).isEmpty
-        guard isAsked || !question.isEmpty || question.seconds != nil else {
-            throw invocation.usage(
-                "no scenario given: pass --lose, --fill, --add, --load, --data or --set")
-        }
+        try invocation.require(
+            isAsked || !question.isEmpty || question.seconds != nil,
+            "no scenario given: pass --lose, --fill, --add, --load, --data or --set")
         return question
     }
 
@@ -139,9 +128,9 @@ enum WhatIfCommand {
                 )
             }
             let change = Question.Change(table: parts.count == 1 ? nil : table, percent: percent)
-            guard !changes.contains(where: { $0.table == change.table }) else {
-                throw invocation.usage("--\(flag) is given twice for the same tables")
-            }
+            try invocation.require(
+                !changes.contains(where: { $0.table == change.table }),
+                "--\(flag) is given twice for the same tables")
             changes.append(change)
         }
         return changes
@@ -173,18 +162,16 @@ enum WhatIfCommand {
                 .failure,
                 "cannot simulate: the cluster state received from the controller is corrupt")
         }
-        let copy = try answering { () throws(DatabaseError) in try ClusterCopy(bytes) }
-        let quorumGroups = try failing { () throws(ClientError) in
-            try response.leaderless?.decoded(as: [LeaderlessGroup].self)
-        }
+        let copy = try simulating(ClusterCopy(bytes))
+        let quorumGroups = try failing(response.leaderless?.decoded(as: [LeaderlessGroup].self))
         let census = ControllerCensus(
             names: response.controllers, activeController: response.acting, live: response.live,
             needed: response.needed, leaderless: quorumGroups ?? [])
         return (copy, census)
     }
 
-    private static func answering<Result>(
-        _ body: () throws(DatabaseError) -> Result
+    private static func simulating<Result>(
+        _ body: @autoclosure () throws(DatabaseError) -> Result
     ) throws(Failure) -> Result {
         do throws(DatabaseError) {
             return try body()
@@ -235,15 +222,10 @@ enum WhatIfCommand {
                 "\(name) holds no forecast; create one with: kvctl cluster whatif ... -o json")
         }
         let (copy, _) = try clusterCopy(Cluster(invocation))
-        let (course, nodes) = try answering { () throws(DatabaseError) in
-            try Forecaster.fact(
-                copy, losing: forecast.question.nodes, since: forecast.madeAt)
-        }
+        let (course, nodes) = try simulating(
+            Forecaster.fact(copy, losing: forecast.question.nodes, since: forecast.madeAt))
         let comparison = ForecastComparison(forecast, course, nodes)
-        invocation.output.print(JSONValue(encoding: comparison)) { palette in
-            comparison.lines(palette)
-        }
-        return .ok
+        return invocation.output.print(local: comparison) { $0.lines($1) }
     }
 }
 

@@ -53,9 +53,7 @@ enum WhoCommands {
         let nodes = try pages(
             "/debug/who", "nodes", status.nodes.map { ($0.name, $0.admin) }, cluster)
         let report = WhoReport(routers: routers, nodes: nodes, tables: tables, limit: limit)
-        invocation.output.print(JSONValue(encoding: report.view)) { palette in report.lines(palette)
-        }
-        return .ok
+        return invocation.output.print(local: report.view) { report.lines($1) }
     }
 
     private static func slow(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -74,8 +72,7 @@ enum WhoCommands {
             }
         }
         let json = JSONValue(encoding: SlowRequestsView(requests: requests))
-        invocation.output.print(json) { _ in SlowReport.lines(requests) }
-        return .ok
+        return invocation.output.print(json) { _ in SlowReport.lines(requests) }
     }
 
     /// Fetches a page from each daemon, with a warning for each that does not respond.
@@ -100,64 +97,54 @@ extension WhoReport {
             return ["no requests in the last minute"] + keyLines(palette) + troubleLines
         }
         let figures: [TextTable.Column] = [
+            .number("ROUTER TIME"), .number("NODE TIME"),
             .number("OPS/S"), .number("RECORDS/S"), .number("IN/S"), .number("OUT/S"),
         ]
-        var tableLines = TextTable(
-            [.text("TABLE"), .number("ROUTER TIME"), .number("NODE TIME")] + figures)
-        for line in tables.prefix(limit) {
-            tableLines.add(
-                line.name + [Self.percent(line.routers), Self.percent(line.nodes)]
-                    + Self.figures(line))
+        let tableLines = palette.table(tables.prefix(limit), ["TABLE"] + figures) {
+            $0.name + Self.figures($0)
         }
-        var clientLines = TextTable(
-            [
-                .text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("ROUTER TIME"),
-                .number("NODE TIME"),
-            ] + figures
-        )
-        for line in clients.prefix(limit) {
-            let name = line.name.map { $0.isEmpty ? "-" : $0 }
-            clientLines.add(
-                name + [Self.percent(line.routers), Self.percent(line.nodes)] + Self.figures(line))
+        let clientColumns: [TextTable.Column] = ["CLIENT", "USER", "ADDRESS"]
+        let clientLines = palette.table(clients.prefix(limit), clientColumns + figures) { line in
+            line.name.map { $0.isEmpty ? "-" : $0 } + Self.figures(line)
         }
         return ["over the last \(Quantity.duration(seconds: seconds))", summaryLine]
-            + tableLines.lines(palette)
-            + [""] + clientLines.lines(palette) + commandLines(palette) + keyLines(palette)
+            + tableLines
+            + [""] + clientLines + commandLines(palette) + keyLines(palette)
             + troubleLines
     }
 
     private func commandLines(_ palette: Palette) -> [String] {
         guard !commands.isEmpty else { return [] }
-        var table = TextTable([
-            .text("COMMAND"), .number("NODE TIME"), .number("CALLS/S"), .number("ERRORS/S"),
+        let columns: [TextTable.Column] = [
+            "COMMAND", .number("NODE TIME"), .number("CALLS/S"), .number("ERRORS/S"),
             .number("ABORTS/S"), .number("P99"),
-        ])
-        for command in commands.prefix(limit) {
-            table.add([
+        ]
+        let table = palette.table(commands.prefix(limit), columns) { command in
+            [
                 command.name, Self.percent(command.nodesPercent), Quantity.rate(command.calls),
                 Quantity.rate(command.errors), Quantity.rate(command.aborts),
                 Self.duration(command.p99Ms),
-            ])
+            ]
         }
-        return [""] + table.lines(palette)
+        return [""] + table
     }
 
     private func keyLines(_ palette: Palette) -> [String] {
         func lines(_ title: String, _ keys: [WhoView.Key]) -> [String] {
             guard !keys.isEmpty else { return [] }
-            var table = TextTable([
-                .text(title), .number("DB"), .text("TYPE"), .number("SIZE"), .number("GROWTH/S"),
-            ])
-            for key in keys {
+            let columns: [TextTable.Column] = [
+                .text(title), .number("DB"), "TYPE", .number("SIZE"), .number("GROWTH/S"),
+            ]
+            let table = palette.table(keys, columns) { key in
                 let growth = key.growthBytes.value.map {
                     ($0 < 0 ? "-" : "") + Quantity.bytes(Int(clamping: $0.magnitude))
                 }
-                table.add([
+                return [
                     TextTable.shortened(key.key), "\(key.database)", key.type,
                     Quantity.bytes(key.bytes), growth ?? "-",
-                ])
+                ]
             }
-            return [""] + table.lines(palette)
+            return [""] + table
         }
         return lines("LARGEST KEY", largestKeys) + lines("FASTEST-GROWING KEY", growingKeys)
     }
@@ -198,7 +185,8 @@ extension WhoReport {
 
     private static func figures(_ line: Line) -> [String] {
         [
-            Quantity.rate(line.operations), Quantity.rate(line.records),
+            percent(line.routers), percent(line.nodes), Quantity.rate(line.operations),
+            Quantity.rate(line.records),
             Quantity.bytes(Int(line.receivedBytes)), Quantity.bytes(Int(line.sentBytes)),
         ]
     }

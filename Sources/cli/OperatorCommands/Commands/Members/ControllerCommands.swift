@@ -52,41 +52,31 @@ enum ControllerCommands {
         // Without an active controller, use the most up-to-date one.
         let best = activeController ?? replies.max { $0.applied < $1.applied }
         let controllers = best?.elements(\.controllers, "controllers") ?? []
-        if invocation.wantsJSON {
-            let document: JSONValue = [
-                "controllers": .array(controllers.map(\.json)),
-                "answers": .array(responses.map(\.json)),
-            ]
-            Terminal.data(document.encoded(pretty: true))
-        } else {
-            let palette = Palette(invocation)
-            for line in StatusReport.controllers(controllers.map(\.body), palette) {
-                Terminal.data(line)
-            }
-            for response in responses {
-                guard let status = response.reply else {
-                    let known = controllers.first { $0.rpc == response.address }
-                    Terminal.data(
-                        "\(known?.name ?? response.address) does not answer: \(response.error)")
-                    continue
+        let document: JSONValue = [
+            "controllers": .array(controllers.map(\.json)),
+            "answers": .array(responses.map(\.json)),
+        ]
+        invocation.output.print(document) { palette in
+            StatusReport.controllers(controllers.map(\.body), palette)
+                + responses.compactMap { response -> String? in
+                    guard let status = response.reply else {
+                        let known = controllers.first { $0.rpc == response.address }
+                        return
+                            "\(known?.name ?? response.address) does not answer: \(response.error)"
+                    }
+                    guard activeController == nil || status.obstacle != nil else { return nil }
+                    return "\(status.name): \(status.role) in term "
+                        + "\(status.term), leader \(status.leader.value ?? "unknown")"
+                        + (status.obstacle.map { ": \($0)" } ?? "")
                 }
-                if activeController == nil || status.obstacle != nil {
-                    Terminal.data(
-                        "\(status.name): \(status.role) in term "
-                            + "\(status.term), leader \(status.leader.value ?? "unknown")"
-                            + (status.obstacle.map { ": \($0)" } ?? "")
-                    )
-                }
-            }
-            if activeController == nil {
-                let isInEtcd = replies.contains { $0.form == "etcd" }
-                Terminal.say(
-                    "no active controller: "
-                        + (isInEtcd
-                            ? "one of them must reach etcd" : "a majority must be reachable"))
-            }
         }
-        return activeController == nil ? .unhealthy : .ok
+        guard activeController == nil else { return .ok }
+        if !invocation.wantsJSON {
+            let isInEtcd = replies.contains { $0.form == "etcd" }
+            let remedy = isInEtcd ? "one of them must reach etcd" : "a majority must be reachable"
+            Terminal.say("no active controller: " + remedy)
+        }
+        return .unhealthy
     }
 
     private static func addController(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -140,9 +130,8 @@ enum ControllerCommands {
             }
         }
         let document: JSONValue = ["controllers": .array(controllers.map(\.json))]
-        invocation.output.print(document) { palette in
+        return invocation.output.print(document) { palette in
             StatusReport.controllers(controllers.map(\.body), palette)
         }
-        return .ok
     }
 }

@@ -59,9 +59,9 @@ enum NodeCommands {
         guard let weight = UInt8(text) else {
             throw invocation.usage("WEIGHT must be a number from 0 to 100, not '\(text)'")
         }
-        return try change(
+        return try invocation.change(
             API.SetNodeWeight(node: name, weight: Int(weight)),
-            "the weight of \(name) is \(weight)", invocation)
+            "the weight of \(name) is \(weight)")
     }
 
     private static func spareNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -79,38 +79,34 @@ enum NodeCommands {
 
     private static func maintainNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        guard invocation.has("for") != invocation.has("end") else {
-            throw invocation.usage("specify either --for TIME or --end")
-        }
+        try invocation.require(
+            invocation.has("for") != invocation.has("end"), "specify either --for TIME or --end")
         guard let seconds = try invocation.seconds("for") else {
-            return try change(
+            return try invocation.change(
                 API.EndMaintenance(node: name),
-                "the maintenance of \(name) is over", invocation)
+                "the maintenance of \(name) is over")
         }
-        return try change(
+        return try invocation.change(
             API.BeginMaintenance(node: name, seconds: seconds),
-            "\(name) is in maintenance for \(Quantity.duration(seconds: seconds)) at most",
-            invocation)
+            "\(name) is in maintenance for \(Quantity.duration(seconds: seconds)) at most")
     }
 
     private static func endProbation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        guard invocation.has("end") else {
-            throw invocation.usage(
-                "--end is required: probation starts automatically when a node keeps "
-                    + "failing, and can only be ended")
-        }
-        return try change(
-            API.EndProbation(node: name), "the probation of \(name) is over",
-            invocation)
+        try invocation.require(
+            invocation.has("end"),
+            "--end is required: probation starts automatically when a node keeps "
+                + "failing, and can only be ended")
+        return try invocation.change(
+            API.EndProbation(node: name), "the probation of \(name) is over")
     }
 
     private static func removeNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         try invocation.confirmation.require(
             "node '\(name)' will be removed from the cluster", word: name)
-        let code = try change(
-            API.RemoveNode(node: name), "\(name) was removed", invocation)
+        let code = try invocation.change(
+            API.RemoveNode(node: name), "\(name) was removed")
         let certificates =
             (try? Cluster(invocation).call(API.ListCertificates()))?.certificates ?? []
         let own = certificates.first { $0.kind == "node" && $0.name == name }
@@ -120,12 +116,5 @@ enum NodeCommands {
                     + "to revoke it for both: " + Shell.kvctl("certs revoke node", name))
         }
         return code
-    }
-
-    private static func change(
-        _ request: some APIRequest, _ done: String, _ invocation: Invocation
-    ) throws(Failure) -> ExitCode {
-        try Cluster(invocation).call(request)
-        return invocation.output.acknowledge(done)
     }
 }

@@ -29,7 +29,7 @@ struct NodeDetails {
         let ids = Set(groups.map(\.body.id))
         operations = all.filter { reply in
             let operation = reply.body
-            guard !operation.finished, operation.step != "proposed" else { return false }
+            guard !operation.finished, operation.knownStep != .proposed else { return false }
             return operation.from == name || operation.to == name
                 || operation.group.map(ids.contains) == true
         }
@@ -53,20 +53,20 @@ struct NodeDetails {
     }
 
     private func disks(_ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("DISK"), .text("STATE"), .number("DATA"), .number("FREE"), .number("TOTAL"),
+        let columns: [TextTable.Column] = [
+            "DISK", "STATE", .number("DATA"), .number("FREE"), .number("TOTAL"),
             .number("LOG LATENCY"), .number("READ LATENCY"),
-        ])
-        for disk in node.disks {
-            table.add([
+        ]
+        let table = palette.table(node.disks, columns) { disk in
+            [
                 disk.path, palette.state(disk.state), Quantity.bytes(disk.dataBytes),
                 Quantity.bytes(disk.freeBytes), Quantity.bytes(disk.totalBytes),
                 Quantity.milliseconds(disk.logDelayMillis),
                 Quantity.milliseconds(disk.engineDelayMillis),
-            ])
+            ]
         }
-        guard ["down", "suspect"].contains(node.state) else { return table.lines(palette) }
-        return ["disks as last reported (\(node.name) is \(node.state)):"] + table.lines(palette)
+        guard ["down", "suspect"].contains(node.state) else { return table }
+        return ["disks as last reported (\(node.name) is \(node.state)):"] + table
     }
 }
 

@@ -49,7 +49,7 @@ struct LinkTables {
     }
 
     private func matrix() -> TextTable {
-        var table = TextTable([.text("FROM \\ TO")] + view.nodes.map { .text(TextTable.plain($0)) })
+        var table = TextTable(["FROM \\ TO"] + view.nodes.map { .text(TextTable.plain($0)) })
         for from in view.nodes {
             let row = view.links.filter { $0.from == from }
             table.add([from] + view.nodes.map { to in row.first { $0.to == to }.map(cell) ?? "-" })
@@ -59,7 +59,7 @@ struct LinkTables {
 
     private func list() -> TextTable {
         var table = TextTable([
-            .text("FROM"), .text("TO"), .text("STATE"), .number("ROUND TRIP"), .number("LOSS"),
+            "FROM", "TO", "STATE", .number("ROUND TRIP"), .number("LOSS"),
             .number("INTERRUPTIONS"),
         ])
         for link in view.links {

@@ -36,11 +36,10 @@ enum NodeScrubCommand {
         else { throw Failure(.refused, "there is no node \(name); see: kvctl node list") }
         let address = node.rpc
         func query(starts: Bool) throws(Failure) -> [ScrubStatus] {
-            try failing { () throws(ClientError) in
-                try NodeConnection.scrub(
+            try failing(
+                NodeConnection.scrub(
                     address: address, starts: starts, identity: cluster.controllers.identity,
-                    deadline: cluster.deadline)
-            }
+                    deadline: cluster.deadline))
         }
         var disks = try query(starts: !invocation.has("status"))
         while !invocation.has("status"), !invocation.has("no-wait"),
@@ -69,18 +68,17 @@ enum ScrubReport {
     }
 
     static func lines(_ disks: [ScrubStatus], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("DISK"), .text("SCRUB"), .number("READ"), .text("LAST PASSED"), .text("FINDING"),
-        ])
-        for disk in disks {
-            table.add([
+        let columns: [TextTable.Column] = [
+            "DISK", "SCRUB", .number("READ"), "LAST PASSED", "FINDING",
+        ]
+        return palette.table(disks, columns) { disk in
+            [
                 disk.path, word(disk.state, palette), Quantity.bytes(Int(disk.doneBytes)),
                 disk.lastSuccess == 0
                     ? "never" : OperationReport.time(Int(disk.lastSuccess) * 1_000),
                 disk.finding.isEmpty ? "-" : palette.bad(disk.finding),
-            ])
+            ]
         }
-        return table.lines(palette)
     }
 
     static func json(_ node: String, _ disks: [ScrubStatus]) -> JSONValue {
@@ -90,8 +88,8 @@ enum ScrubReport {
                 disks.map { disk in
                     [
                         "path": .string(disk.path), "state": .string("\(disk.state)"),
-                        "bytesDone": .integer(Int64(disk.doneBytes)),
-                        "bytesTotal": .integer(Int64(disk.totalBytes)),
+                        "bytesDone": .count(disk.doneBytes),
+                        "bytesTotal": .count(disk.totalBytes),
                         "lastSuccess": .integer(Int64(disk.lastSuccess) * 1_000),
                         "finding": .string(disk.finding),
                     ]

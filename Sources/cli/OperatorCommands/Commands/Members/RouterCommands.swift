@@ -27,15 +27,14 @@ enum RouterCommands {
         let status = try Cluster(invocation).call(API.Status())
         let keys = ["routers", "routerMembers"]
         let json = JSONValue.object(status.json.fields.filter { keys.contains($0.key) })
-        invocation.output.print(json) { palette in StatusReport(status.body).routers(palette) }
-        return .ok
+        return invocation.output.print(json) { palette in StatusReport(status.body).routers(palette)
+        }
     }
 
     private static func removeRouter(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         try Cluster(invocation).call(API.RemoveRouter(name: name))
         let result: JSONValue = ["name": .string(name), "removed": .bool(true)]
-        invocation.output.print(result, line: "removed router \(name)")
-        return .ok
+        return invocation.output.print(result, line: "removed router \(name)")
     }
 }

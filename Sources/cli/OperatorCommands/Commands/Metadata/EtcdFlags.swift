@@ -17,8 +17,7 @@ enum EtcdFlags {
     ]
 
     static func settings(_ invocation: Invocation) throws(Failure) -> EtcdSettings {
-        let endpoints = (invocation.string("etcd-endpoints") ?? "").split(separator: ",")
-            .map(String.init)
+        let endpoints = invocation.list("etcd-endpoints")
         guard !endpoints.isEmpty,
             endpoints.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") })
         else { throw invocation.usage("--etcd-endpoints must be a list of http://HOST:PORT") }

@@ -14,7 +14,7 @@ enum MetadataCommands {
                 Exits 5 if no controller is active.
                 """,
             examples: ["metadata show --dir /tmp/rk"],
-            run: { (invocation) throws(Failure) in try showBackends(invocation) }),
+            run: showBackends),
         Command(
             path: ["metadata", "migrate"],
             summary: "migrate the metadata of a running cluster to or from etcd",
@@ -39,42 +39,32 @@ enum MetadataCommands {
                 "metadata migrate --to etcd --etcd-endpoints http://10.0.0.21:2379 --dry-run",
                 "metadata migrate --to etcd --etcd-endpoints http://10.0.0.21:2379 --etcd-prefix prod/",
                 "metadata migrate --to embedded --dir /tmp/rk",
-            ], run: { (invocation) throws(Failure) in try migrate(invocation) }),
+            ], run: migrate),
     ]
 
     private static func showBackends(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let responses = cluster.controllers.queryEach(
             API.ShowMetadataBackend(), seconds: min(2, try invocation.requestTimeout()))
-        if invocation.wantsJSON {
-            let document: JSONValue = ["controllers": .array(responses.map(\.json))]
-            Terminal.data(document.encoded(pretty: true))
-        } else {
-            let palette = Palette(invocation)
-            var table = TextTable([
-                .text("CONTROLLER"), .text("BACKEND"), .text("CONFIGURED"), .text("ACTIVE"),
-                .number("REVISION"),
-            ])
-            for report in responses.compactMap(\.reply) {
-                table.add([
-                    report.name, report.form, report.configured,
-                    report.acting ? "yes" : "no", "\(report.revision)",
-                ])
+        invocation.output.print(["controllers": .array(responses.map(\.json))]) { palette in
+            let columns: [TextTable.Column] = [
+                "CONTROLLER", "BACKEND", "CONFIGURED", "ACTIVE", .number("REVISION"),
+            ]
+            let table = palette.table(responses.compactMap(\.reply), columns) {
+                [$0.name, $0.form, $0.configured, $0.acting ? "yes" : "no", "\($0.revision)"]
             }
-            for line in table.lines(palette) { Terminal.data(line) }
-            for response in responses {
-                guard let report = response.reply else {
-                    Terminal.data("\(response.address): \(response.error)")
-                    continue
+            return table
+                + responses.flatMap { response -> [String] in
+                    guard let report = response.reply else {
+                        return ["\(response.address): \(response.error)"]
+                    }
+                    let problems: [String?] = [
+                        report.obstacle.map { "not active: \($0)" }, report.staleness,
+                    ]
+                    return problems.compactMap(\.self).map {
+                        "\(palette.warning(report.name)): \($0)"
+                    }
                 }
-                if let obstacle = report.obstacle {
-                    Terminal.data(
-                        "\(palette.warning(report.name)): not active: \(obstacle)")
-                }
-                if let staleness = report.staleness {
-                    Terminal.data("\(palette.warning(report.name)): \(staleness)")
-                }
-            }
         }
         return responses.contains { $0.reply?.acting == true } ? .ok : .unhealthy
     }
@@ -83,8 +73,7 @@ enum MetadataCommands {
         guard let to = invocation.string("to") else {
             throw invocation.usage("--to must be etcd or embedded")
         }
-        let endpoints = (invocation.string("etcd-endpoints") ?? "").split(separator: ",").map(
-            String.init)
+        let endpoints = invocation.list("etcd-endpoints")
         guard
             to == "etcd" ? !endpoints.isEmpty : endpoints.isEmpty && !invocation.has("etcd-prefix")
         else {
@@ -104,11 +93,10 @@ enum MetadataCommands {
         }
         // Every controller has its time to try the new store.
         let deadline = Deadline(seconds: max(30, try invocation.requestTimeout()))
-        let plan = try failing { () throws(ClientError) in
-            try invocation.has("dry-run")
+        let plan = try failing(
+            invocation.has("dry-run")
                 ? cluster.controllers.plan(request, deadline: deadline)
-                : cluster.controllers.call(request, deadline: deadline)
-        }
+                : cluster.controllers.call(request, deadline: deadline))
         let absent = plan.absent
         if !absent.isEmpty {
             Terminal.say(
@@ -116,28 +104,20 @@ enum MetadataCommands {
                     + absent.joined(separator: ", "))
         }
         if invocation.has("dry-run") {
-            invocation.output.print(
+            return invocation.output.print(
                 plan.json,
                 line:
                     "would move \(plan.records) records at revision \(plan.revision) from "
                     + "\(plan.from) to \(to); these controllers can use it and would follow: "
                     + plan.controllers.joined(separator: ", "))
-            return .ok
         }
         let allControllers = ControllerClient(
             addresses: addresses, identity: cluster.controllers.identity)
         let backend = try wait(for: plan.id, to, allControllers)
-        if invocation.wantsJSON {
-            Terminal.data(backend.json.encoded(pretty: true))
-        } else {
-            Terminal.data(
-                "moved to \(to) at revision \(backend.move?.revision ?? 0); \(backend.name) is active"
-            )
-            if let staleness = backend.staleness {
-                Terminal.data("on every controller: " + staleness)
-            }
+        return invocation.output.print(backend) { backend, _ in
+            ["moved to \(to) at revision \(backend.move?.revision ?? 0); \(backend.name) is active"]
+                + (backend.staleness.map { ["on every controller: " + $0] } ?? [])
         }
-        return .ok
     }
 
     /// A migration that reports no progress for this long times out.

@@ -62,7 +62,7 @@ enum MetadataRestoreCommands {
                 "metadata restore --from /var/backups/rangekeeper --into /var/lib/rangekeeper/controller "
                     + "--name c1 --peers c1=10.0.0.1:7300 --dry-run",
                 "metadata restore --from /backup --at 2026-03-01T12:00:00Z --dir /tmp/rk",
-            ], run: { (invocation) throws(Failure) in try restore(invocation) }),
+            ], run: restore),
         Command(
             path: ["metadata", "recover"],
             summary: "rebuild lost metadata from the nodes, without a backup",
@@ -75,7 +75,7 @@ enum MetadataRestoreCommands {
             examples: [
                 "metadata recover --nodes 10.0.0.11:7400 --into /var/lib/rangekeeper/controller --name c1 "
                     + "--peers c1=10.0.0.1:7300 --dry-run"
-            ], run: { (invocation) throws(Failure) in try recover(invocation) }),
+            ], run: recover),
     ]
 
     /// The bare `restore` also restores a whole cluster, if it is given `--data`.
@@ -88,9 +88,7 @@ enum MetadataRestoreCommands {
             """
         command.run = { (invocation) throws(Failure) in
             guard !invocation.has("data") else { return try ClusterRestore(invocation).run() }
-            if let flag = ClusterRestore.flags.first(where: { invocation.has($0.name) }) {
-                throw invocation.usage("--\(flag.name) requires --data")
-            }
+            try invocation.reject(ClusterRestore.flags.map(\.name), "requires --data")
             return try restore(invocation)
         }
     }
@@ -103,15 +101,13 @@ enum MetadataRestoreCommands {
         let recoveryPoint = try invocation.moment()
         let target = try RestoreTarget(invocation)
         ProgressLine.show("reading \(source.location)")
-        let (state, newest) = try failing { () throws(DatabaseError) in
-            let state = try source.archive.state(at: recoveryPoint, now: Clock.now) {
+        let state = try failing(
+            library: source.archive.state(at: recoveryPoint, now: Clock.now) {
                 ProgressLine.show("reading \(source.location): \($0) of \($1) objects")
-            }
-            return (state, try source.archive.catalog().objects.last?.to ?? state.revision)
-        }
-        let addresses = try failing { () throws(DatabaseError) in
-            try MetadataSummary.nodeAddresses(state.records)
-        }
+            })
+        let newest =
+            try failing(library: source.archive.catalog()).objects.last?.to ?? state.revision
+        let addresses = try failing(library: MetadataSummary.nodeAddresses(state.records))
         return try rebuild(
             older: state.records, newest: newest, addresses: addresses,
             damaged: state.findings.map(\.text), doubt: state.doubt, target, invocation,
@@ -154,9 +150,8 @@ enum MetadataRestoreCommands {
         doubt: String?, _ target: RestoreTarget, _ invocation: Invocation, origin: String
     ) throws(Failure) -> ExitCode {
         let queried = addresses + target.nodes
-        guard !queried.isEmpty else {
-            throw invocation.usage("no node addresses are known: pass some with --nodes")
-        }
+        try invocation.require(
+            !queried.isEmpty, "no node addresses are known: pass some with --nodes")
         let isDry = invocation.has("dry-run")
         let objection = try target.objection()
         if let objection, !isDry { throw objection }
@@ -167,11 +162,10 @@ enum MetadataRestoreCommands {
         }
         let clock = Clock.now
         ProgressLine.show("rebuilding the metadata")
-        var recovered = try failing { () throws(DatabaseError) in
-            try MetadataRecovery.recover(
+        var recovered = try failing(
+            library: MetadataRecovery.recover(
                 older: older, revision: newest, inventories: census.inventories, clock: clock,
-                origin: origin, request: request(invocation, target))
-        }
+                origin: origin, request: request(invocation, target)))
         recovered.record(
             "damaged", damaged.map { $0 + "; this revision was rebuilt from other objects" })
         recovered.record("unsure", [doubt].compactMap(\.self))
@@ -203,12 +197,12 @@ enum MetadataRestoreCommands {
             "cluster": .string(hex(recovered.cluster)),
             "revision": .unsigned(recovered.revision.rawValue),
             "controllerTerm": .unsigned(recovered.controllerTerm.rawValue),
-            "groups": .integer(Int64(recovered.groups)),
+            "groups": .count(recovered.groups),
             "unconfirmed": .array(
-                recovered.unconfirmed.map { .integer(Int64($0.rawValue)) }),
-            "tables": .integer(Int64(recovered.tables)),
-            "shards": .integer(Int64(recovered.shards)),
-            "moves": .integer(Int64(recovered.moves)), "written": .bool(writes),
+                recovered.unconfirmed.map { .count($0.rawValue) }),
+            "tables": .count(recovered.tables),
+            "shards": .count(recovered.shards),
+            "moves": .count(recovered.moves), "written": .bool(writes),
             "into": .string(target.directory),
         ]
         invocation.output.print(document) { palette in

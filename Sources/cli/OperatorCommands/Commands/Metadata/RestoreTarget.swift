@@ -30,11 +30,11 @@ struct RestoreTarget {
     private var rootSecretCopy: String?
 
     init(_ invocation: Invocation) throws(Failure) {
-        nodes = (invocation.string("nodes") ?? "").split(separator: ",").map(String.init)
+        nodes = invocation.list("nodes")
         (directory, name, peers) = ("", "", [])
         if invocation.string("metadata") == "etcd" {
             let settings = try EtcdFlags.settings(invocation)
-            let transfer = try failing { () throws(DatabaseError) in try EtcdTransfer(settings) }
+            let transfer = try failing(library: EtcdTransfer(settings))
             etcd = (transfer, settings.prefix)
         } else {
             etcd = nil
@@ -79,9 +79,8 @@ struct RestoreTarget {
             }
             peers.append((parts[0], parts[1]))
         }
-        guard peers.contains(where: { $0.name == name }) else {
-            throw invocation.usage("--peers does not include \(name)")
-        }
+        try invocation.require(
+            peers.contains(where: { $0.name == name }), "--peers does not include \(name)")
     }
 
     private var quorum: String { directory + "/quorum" }
@@ -131,17 +130,15 @@ struct RestoreTarget {
                     + "controllers, move these directories away and keep them")
         }
         if let etcd {
-            return try failing { () throws(DatabaseError) in
-                switch try etcd.transfer.look() {
-                // The latter of an attempt that was interrupted; looked at again before it is replaced.
-                case .nothing, .incoming: return nil
-                case .metadata, .moved:
-                    return Failure(
-                        .refused,
-                        "there is metadata under the prefix \(etcd.prefix) in etcd already: "
-                            + "choose another --etcd-prefix; delete it only if no cluster uses it "
-                            + "and you have a snapshot of etcd (\(etcd.transfer.deleteCommand))")
-                }
+            switch try failing(library: etcd.transfer.look()) {
+            // The latter of an attempt that was interrupted; looked at again before it is replaced.
+            case .nothing, .incoming: return nil
+            case .metadata, .moved:
+                return Failure(
+                    .refused,
+                    "there is metadata under the prefix \(etcd.prefix) in etcd already: "
+                        + "choose another --etcd-prefix; delete it only if no cluster uses it "
+                        + "and you have a snapshot of etcd (\(etcd.transfer.deleteCommand))")
             }
         }
         if let old = Self.metadata(in: directory) {
@@ -164,31 +161,23 @@ struct RestoreTarget {
     /// comes last: a crash before leaves a directory that does not count.
     func write(_ recovered: RecoveredMetadata, clock: UInt64) throws(Failure) {
         if let objection = try objection() { throw objection }
+        let state = RevisionedState(
+            revision: recovered.revision, records: recovered.records, leases: [],
+            leaseHighest: .none, now: .origin)
         if let etcd {
-            return try failing { () throws(DatabaseError) in
-                let state = RevisionedState(
-                    revision: recovered.revision, records: recovered.records, leases: [],
-                    leaseHighest: .none, now: .origin)
-                try etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
+            try failing(
+                library: etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
                     ProgressLine.show(
                         "writing to \(directory): \($0) of \(state.records.count) records")
-                }
-                try etcd.transfer.complete(id: clock)
-            }
+                })
+            return try failing(library: etcd.transfer.complete(id: clock))
         }
-        do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true)
-        } catch {
-            throw Failure(.failure, "cannot create \(directory): \(error)")
-        }
+        try LocalFiles.createDirectory(directory)
         // Ids of their own: what is left of the lost group is never taken for a member of this one.
         let replica = ReplicaID(UInt32(truncatingIfNeeded: clock / 1_000))
-        try failing { () throws(DatabaseError) in
-            let state = RevisionedState(
-                revision: recovered.revision, records: recovered.records, leases: [],
-                leaseHighest: .none, now: .origin)
-            guard let own = peers.first(where: { $0.name == name }) else { return }
+        // The initializer has checked that the peers include this controller.
+        guard let own = peers.first(where: { $0.name == name }) else { return }
+        do throws(DatabaseError) {
             var image = MetadataImage(
                 founder: name, address: own.address, state: state, replica: replica)
             for peer in peers where peer.name != name {
@@ -203,6 +192,8 @@ struct RestoreTarget {
             try files.create(
                 MetadataRaftIdentity(cluster: recovered.cluster, replica: replica, name: name),
                 image: image)
+        } catch {
+            throw Failure(library: error)
         }
         if owner(of: quorum) != owner(of: directory) {
             Terminal.say(

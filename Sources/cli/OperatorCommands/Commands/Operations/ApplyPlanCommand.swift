@@ -28,11 +28,10 @@ enum ApplyPlanCommand {
             let id = try invocation.id(source, "ID")
             return try OperationLauncher(invocation).startOrPlan(API.ApplyProposal(operation: id))
         }
-        guard !invocation.has("dry-run") else {
-            throw invocation.usage(
-                "--dry-run cannot be used with a plan file, which is already the result of "
-                    + "a dry run; omit the flag to apply the plan")
-        }
+        try invocation.require(
+            !invocation.has("dry-run"),
+            "--dry-run cannot be used with a plan file, which is already the result of "
+                + "a dry run; omit the flag to apply the plan")
         let plan = try PlanFile.read(source)
         return try OperationLauncher(invocation).start(API.ApplyPlan(plan: plan))
     }

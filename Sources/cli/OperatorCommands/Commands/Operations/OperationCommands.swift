@@ -15,12 +15,19 @@ enum OperationCommands {
             summary: "show an operation's step, progress, reason and outcome",
             positionals: [Positional(name: "ID", kind: .operation)],
             examples: ["ops show 7 --dir /tmp/rk"],
-            run: showOperation),
+            run: withID { (id, invocation) throws(Failure) in
+                let operation = try Cluster(invocation).call(API.ShowOperation(operation: id))
+                    .started
+                return OperationLauncher(invocation).report(operation, succeeds: true)
+            }),
         Command(
             path: ["ops", "watch"], summary: "follow an operation until it finishes",
             positionals: [Positional(name: "ID", kind: .operation)],
             examples: ["ops watch 7 --dir /tmp/rk"],
-            run: watchOperation),
+            run: withID { (id, invocation) throws(Failure) in
+                let end = try OperationWatch(Cluster(invocation), id).run()
+                return OperationLauncher(invocation).report(end, succeeds: end.knownStep == .done)
+            }),
         Command(
             path: ["ops", "cancel"],
             summary: "cancel an operation and roll back its unfinished work",
@@ -28,18 +35,29 @@ enum OperationCommands {
                 "An operation that can no longer be rolled back completes. A proposal is discarded.",
             positionals: [Positional(name: "ID", kind: .operation)],
             flags: OperationLauncher.waitFlags,
-            examples: ["ops cancel 7 --dir /tmp/rk"], run: cancelOperation),
+            examples: ["ops cancel 7 --dir /tmp/rk"],
+            run: withID { (id, invocation) throws(Failure) in
+                try OperationLauncher(invocation).start(
+                    API.CancelOperation(operation: id), wanted: .cancelled)
+            }),
         Command(
             path: ["ops", "pause"], summary: "pause an operation",
             details:
                 "It stays paused across controller restarts. To continue, run: kvctl ops resume ID",
             positionals: [Positional(name: "ID", kind: .operation)],
-            examples: ["ops pause 7 --dir /tmp/rk"], run: pauseOperation),
+            examples: ["ops pause 7 --dir /tmp/rk"],
+            run: withID { (id, invocation) throws(Failure) in
+                let response = try Cluster(invocation).call(API.PauseOperation(operation: id))
+                return OperationLauncher(invocation).report(response.started, succeeds: true)
+            }),
         Command(
             path: ["ops", "resume"], summary: "resume a paused operation",
             positionals: [Positional(name: "ID", kind: .operation)],
             flags: OperationLauncher.waitFlags,
-            examples: ["ops resume 7 --dir /tmp/rk"], run: resumeOperation),
+            examples: ["ops resume 7 --dir /tmp/rk"],
+            run: withID { (id, invocation) throws(Failure) in
+                try OperationLauncher(invocation).start(API.ResumeOperation(operation: id))
+            }),
         Command(
             path: ["ops", "reverse"], summary: "undo a running or finished operation",
             details: """
@@ -47,30 +65,20 @@ enum OperationCommands {
                 """,
             positionals: [Positional(name: "ID", kind: .operation)],
             flags: OperationLauncher.waitFlags,
-            examples: ["ops reverse 7 --wait --dir /tmp/rk"], run: reverseOperation),
+            examples: ["ops reverse 7 --wait --dir /tmp/rk"],
+            run: withID { (id, invocation) throws(Failure) in
+                try OperationLauncher(invocation).start(
+                    API.ReverseOperation(operation: id), wanted: nil)
+            }),
     ]
 
-    private static func cancelOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try invocation.id(invocation.positionals[0], "ID")
-        return try OperationLauncher(invocation).start(
-            API.CancelOperation(operation: id), wanted: "cancelled")
-    }
-
-    private static func pauseOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try invocation.id(invocation.positionals[0], "ID")
-        let response = try Cluster(invocation).call(API.PauseOperation(operation: id))
-        return OperationLauncher(invocation).report(response.started, succeeds: true)
-    }
-
-    private static func resumeOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try invocation.id(invocation.positionals[0], "ID")
-        return try OperationLauncher(invocation).start(API.ResumeOperation(operation: id))
-    }
-
-    private static func reverseOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try invocation.id(invocation.positionals[0], "ID")
-        return try OperationLauncher(invocation).start(
-            API.ReverseOperation(operation: id), wanted: nil)
+    /// Returns a handler that parses the operation ID in the first argument and passes it to `body`.
+    private static func withID(
+        _ body: @escaping @Sendable (UInt32, Invocation) throws(Failure) -> ExitCode
+    ) -> Command.Handler {
+        { (invocation) throws(Failure) in
+            try body(invocation.id(invocation.positionals[0], "ID"), invocation)
+        }
     }
 
     private static func listOperations(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -82,21 +90,9 @@ enum OperationCommands {
             operations.removeAll { ($0.endedAt ?? .max) < since }
         }
         let json: JSONValue = ["operations": .array(operations.map(\.json))]
-        invocation.output.print(json) { palette in
+        return invocation.output.print(json) { palette in
             OperationReport.list(operations.map(\.body), palette)
         }
-        return .ok
     }
 
-    private static func showOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try invocation.id(invocation.positionals[0], "ID")
-        let operation = try Cluster(invocation).call(API.ShowOperation(operation: id)).started
-        return OperationLauncher(invocation).report(operation, succeeds: true)
-    }
-
-    private static func watchOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try invocation.id(invocation.positionals[0], "ID")
-        let end = try OperationWatch(Cluster(invocation), id).run()
-        return OperationLauncher(invocation).report(end, succeeds: end.step == "done")
-    }
 }

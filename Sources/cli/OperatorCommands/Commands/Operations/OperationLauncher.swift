@@ -22,11 +22,9 @@ struct OperationLauncher {
         throws(Failure) -> ExitCode
     where Request.Response == StartedView, Request.Plan == PlanDocument {
         guard invocation.has("dry-run") else { return try start(request) }
-        guard !invocation.has("wait") else {
-            throw invocation.usage("--dry-run and --wait are mutually exclusive")
-        }
-        invocation.output.print(try Cluster(invocation).plan(request), PlanReport.lines)
-        return .ok
+        try invocation.require(
+            !invocation.has("wait"), "--dry-run and --wait are mutually exclusive")
+        return invocation.output.print(try Cluster(invocation).plan(request), PlanReport.lines)
     }
 
     /// Starts an operation, and waits for it to finish if the flags ask for that.
@@ -36,25 +34,23 @@ struct OperationLauncher {
     /// - Parameter waitsByDefault: waits without `--wait` even if the output is not a terminal.
     func start<Request: APIRequest>(
         _ request: Request,
-        wanted: String? = "done", waitsByDefault: Bool = Terminal.outputIsTTY
+        wanted: OperationView.Step? = .done, waitsByDefault: Bool = Terminal.outputIsTTY
     ) throws(Failure) -> ExitCode where Request.Response == StartedView {
         if invocation.has("wait"), invocation.has("no-wait") {
             throw invocation.usage("--wait and --no-wait are mutually exclusive")
         }
-        guard !invocation.has("dry-run") else {
-            throw invocation.usage("this command does not support --dry-run")
-        }
+        try invocation.require(
+            !invocation.has("dry-run"), "this command does not support --dry-run")
         let cluster = try Cluster(invocation)
         let operation = try cluster.callOutlastingElection(request).started
         let waits =
             invocation.has("wait") || (waitsByDefault && !invocation.has("no-wait"))
-        guard waits, let operation, operation.step != "proposed" else {
+        guard waits, let operation, operation.knownStep != .proposed else {
             return report(operation, succeeds: true)
         }
         let end = try OperationWatch(cluster, operation.id).run()
-        let isCancelled = operation.cancelled
-        let goal = wanted ?? (isCancelled ? "cancelled" : "done")
-        return report(end, succeeds: end.step == goal)
+        let goal = wanted ?? (operation.cancelled ? .cancelled : .done)
+        return report(end, succeeds: end.knownStep == goal)
     }
 
     /// Prints an operation, and returns the exit code for its result.

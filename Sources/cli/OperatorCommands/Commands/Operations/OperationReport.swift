@@ -8,27 +8,24 @@ import Quantities
 enum OperationReport {
     static func list(_ operations: [OperationView], _ palette: Palette) -> [String] {
         guard !operations.isEmpty else { return ["no operations"] }
-        var table = TextTable([
-            .number("ID"), .text("KIND"), .text("WHAT"), .text("STEP"), .number("DONE"),
-            .text("BY"), .text("STARTED"), .text("NOTE"),
-        ])
-        for entry in operations {
+        let columns: [TextTable.Column] = [
+            .number("ID"), "KIND", "WHAT", "STEP", .number("DONE"), "BY", "STARTED", "NOTE",
+        ]
+        return palette.table(operations, columns) { entry in
             let note = entry.finished ? entry.outcome : entry.note
-            let isProposed = entry.step == "proposed"
-            table.add(
-                [
-                    String(entry.id), kind(entry), subject(entry), step(entry, palette),
-                    isProposed || isOver(entry) ? "-" : "\(entry.percent) %",
-                    entry.origin,
-                    time(entry.startedAt), isProposed ? entry.reason : note,
-                ])
+            let isProposed = entry.knownStep == .proposed
+            return [
+                String(entry.id), kind(entry), subject(entry), step(entry, palette),
+                isProposed || isOver(entry) ? "-" : "\(entry.percent) %",
+                entry.origin,
+                time(entry.startedAt), isProposed ? entry.reason : note,
+            ]
         }
-        return table.lines(palette)
     }
 
     /// Whether it ended without succeeding, so that its progress is no longer known.
     private static func isOver(_ entry: OperationView) -> Bool {
-        entry.finished && entry.step != "done"
+        entry.finished && entry.knownStep != .done
     }
 
     static func details(_ entry: OperationView, _ palette: Palette) -> [String] {
@@ -68,7 +65,7 @@ enum OperationReport {
         if let copy = entry.formerCopy {
             lines.append("  source   " + formerCopy(copy))
         }
-        if entry.step == "proposed" {
+        if entry.knownStep == .proposed {
             lines.append("  to start kvctl ops apply \(id); to discard: kvctl ops cancel \(id)")
         }
         return lines
@@ -133,9 +130,9 @@ enum OperationReport {
 
     /// The step in words, with color.
     private static func step(_ entry: OperationView, _ palette: Palette) -> String {
-        switch entry.step {
-        case "done": palette.good("done")
-        case "failed": palette.bad("failed")
+        switch entry.knownStep {
+        case .done: palette.good("done")
+        case .failed: palette.bad("failed")
         default: palette.warning(words(entry))
         }
     }
@@ -190,7 +187,7 @@ enum OperationReport {
             if !notes.isEmpty { lines.append("      " + notes.joined(separator: "; ")) }
         }
         // On a single machine this is not a finding. Without running nodes it is not known.
-        if examination.hasDataBackup == false, examination.verdict == "healthy",
+        if examination.hasDataBackup == false, examination.knownVerdict == .healthy,
             !findings.contains(where: { $0.code == "RK068" })
         {
             lines.append(
@@ -202,11 +199,7 @@ enum OperationReport {
     /// Local time of day, with the date when it is another day's.
     static func time(_ milliseconds: (some BinaryInteger)?) -> String {
         guard let milliseconds, milliseconds > 0 else { return "-" }
-        var seconds = time_t(milliseconds / 1000)
-        var fields = tm()
-        localtime_r(&seconds, &fields)
-        var text = [CChar](repeating: 0, count: 32)
-        let count = strftime(&text, text.count, "%Y-%m-%d %H:%M:%S", &fields)
-        return String(decoding: text[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        let time = LocalTime(milliseconds: Int(clamping: milliseconds))
+        return time.day.prefix { $0 != "," } + " " + time.clock
     }
 }

@@ -45,7 +45,7 @@ struct OperationWatch {
                 }
                 // An operation pauses by itself only while it is verifying.
                 let isStopped =
-                    operation.paused && operation.step == "verifying"
+                    operation.paused && operation.knownStep == .verifying
                 let cause = isStopped ? operation.outcome : ""
                 if !cause.isEmpty, cause != lastCause { reportPause(cause) }
                 lastCause = cause
@@ -56,10 +56,7 @@ struct OperationWatch {
                 }
                 lastWords = words
             } catch {
-                guard
-                    error.code == .unreachable || error.code == .unhealthy
-                        || error.code == .timeout
-                else { throw error }
+                guard error.isTransient else { throw error }
                 let since = absentSince ?? now
                 absentSince = since
                 guard Double(now - since) / 1e9 < Self.absenceSecondsMax else { throw error }
@@ -114,7 +111,7 @@ struct OperationWatch {
     /// the end, and in steps that copy nothing there is nothing to say.
     private func pace(_ operation: OperationView, isCopied: Bool) -> String? {
         if operation.paused { return "paused" }
-        let copies = ["copying", "catchingUp", "moving"].contains(operation.step)
+        let copies = [.copying, .catchingUp, .moving].contains(operation.knownStep)
         guard copies, !isCopied else { return nil }
         let isThrottled = operation.throttled == true
         guard let pace = OperationReport.pace(operation) else {

@@ -166,10 +166,9 @@ enum PlacementCommands {
         guard invocation.has("end") else {
             return try OperationLauncher(invocation).startOrPlan(API.Drain(node: node))
         }
-        guard !invocation.has("dry-run") else {
-            throw invocation.usage(
-                "--end does not support --dry-run: it only lets the node hold replicas again")
-        }
+        try invocation.require(
+            !invocation.has("dry-run"),
+            "--end does not support --dry-run: it only lets the node hold replicas again")
         let cluster = try Cluster(invocation)
         let response = try cluster.document(API.EndDrain(node: node))
         return invocation.output.acknowledge(

@@ -47,32 +47,33 @@ enum PlanReport {
         }
         guard bytes > 0 else { return ["  copies   nothing"] }
         let records = plan.records.map { ", \(Quantity.grouped($0)) records" } ?? ""
-        let time = plan.seconds.value.map {
-            "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
-        }
         return [
             "  copies   \(Quantity.bytes(bytes))\(records)",
-            "  takes    " + (time ?? "unknown: no copy has been timed yet"),
+            durationLine(seconds: plan.seconds.value),
         ]
     }
 
+    static func durationLine(seconds: UInt64?) -> String {
+        guard let seconds else { return "  takes    unknown: no copy has been timed yet" }
+        let duration = Quantity.duration(seconds: Double(seconds))
+        return "  takes    about \(duration), at the rate of the last copy"
+    }
+
     private static func replacements(_ entries: [ReplacementView], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .number("GROUP"), .text("FROM"), .text("TO"), .number("DISK"), .number("TO COPY"),
-            .number("DISK FREE"), .text("REJECTED"),
-        ])
-        for entry in entries {
+        let columns: [TextTable.Column] = [
+            .number("GROUP"), "FROM", "TO", .number("DISK"), .number("TO COPY"),
+            .number("DISK FREE"), "REJECTED",
+        ]
+        return palette.table(entries, columns) { entry in
             let skipped = entry.skipped.map {
                 "\($0.node ?? "-"): \($0.reason)"
             }
-            table.add(
-                [
-                    String(entry.group), entry.from ?? "-", entry.to, String(entry.disk),
-                    Quantity.bytes(entry.bytes), Quantity.bytes(entry.freeBytes),
-                    skipped.isEmpty ? "-" : skipped.joined(separator: "; "),
-                ])
+            return [
+                String(entry.group), entry.from ?? "-", entry.to, String(entry.disk),
+                Quantity.bytes(entry.bytes), Quantity.bytes(entry.freeBytes),
+                skipped.isEmpty ? "-" : skipped.joined(separator: "; "),
+            ]
         }
-        return table.lines(palette)
     }
 
     /// What each group or node has before and after.
@@ -84,8 +85,7 @@ enum PlanReport {
         var columns: [TextTable.Column] = [.text(title), .number("OPS/S"), .number("SIZE")]
         if hasShards { columns.append(.number("SHARDS")) }
         if hasReplicas { columns += [.number("REPLICAS"), .number("LEADERS")] }
-        var table = TextTable(columns)
-        for entry in entries {
+        return palette.table(entries, columns) { entry in
             func change(_ format: (ForecastView.Figures) -> String) -> String {
                 let before = format(entry.before)
                 let after = format(entry.after)
@@ -102,8 +102,7 @@ enum PlanReport {
                     change { Quantity.count($0.replicas) }, change { Quantity.count($0.leaders) },
                 ]
             }
-            table.add(cells)
+            return cells
         }
-        return table.lines(palette)
     }
 }

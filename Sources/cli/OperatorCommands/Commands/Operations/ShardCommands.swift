@@ -114,11 +114,9 @@ enum ShardCommands {
         _ invocation: Invocation, words: [String]
     ) throws(Failure) -> String? {
         guard let text = invocation.string("to") else { return nil }
-        guard words.contains(text) || UInt32(text).map({ $0 > 0 }) == true else {
-            throw invocation.usage(
-                "--to must be a group ID or \(words.joined(separator: " or ")), not '\(text)'"
-            )
-        }
+        try invocation.require(
+            words.contains(text) || UInt32(text).map({ $0 > 0 }) == true,
+            "--to must be a group ID or \(words.joined(separator: " or ")), not '\(text)'")
         return text
     }
 

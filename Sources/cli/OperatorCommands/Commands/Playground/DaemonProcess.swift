@@ -120,15 +120,6 @@ enum ProcessTable {
     static func reap(_ pid: Int32) { waitpid(pid, nil, WNOHANG) }
 
     private static func read(_ path: String) -> [UInt8]? {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return nil }
-        defer { close(descriptor) }
-        var bytes: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: 4096)
-        while true {
-            let count = Glibc.read(descriptor, &piece, piece.count)
-            guard count > 0 else { return count == 0 ? bytes : nil }
-            bytes += piece[..<count]
-        }
+        try? Terminal.read(path, bytesMax: .max, tooLong: Failure(.failure, ""))
     }
 }

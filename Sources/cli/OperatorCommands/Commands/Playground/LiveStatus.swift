@@ -67,8 +67,8 @@ struct LiveStatus {
             report.verdictLine(palette), operationsLine(playground), "",
         ]
         if let status = report.status {
-            let parts = StatusReport(status.body)
-            lines += parts.nodes(palette) + [""] + parts.groups(palette) + [""]
+            lines += StatusReport.nodes(status.nodes, palette) + [""]
+            lines += StatusReport.groups(status.groups, palette) + [""]
             lines += tables(playground) + [""]
         } else {
             lines += report.lines(palette).dropFirst(2) + [""]
@@ -79,9 +79,8 @@ struct LiveStatus {
     }
 
     private func tables(_ playground: Playground) -> [String] {
-        let controllers = playground.daemons.filter { $0.kind == .controller }.map(\.address)
-        let response = try? ControllerClient(addresses: controllers, identity: playground.identity)
-            .call(API.ListTables(), deadline: Deadline(seconds: 0.8))
+        let response = try? playground.controllers.call(
+            API.ListTables(), deadline: Deadline(seconds: 0.8))
         guard let tables = response?.tables, !tables.isEmpty else {
             return ["no table yet"]
         }

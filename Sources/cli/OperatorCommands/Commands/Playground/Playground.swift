@@ -1,5 +1,7 @@
 // Starting, stopping and watching the daemons of one directory.
 
+import AdminAPI
+import Foundation
 import Glibc
 import KVBase
 import OperatorClient
@@ -14,6 +16,7 @@ struct Playground {
     static let stopSeconds = 15.0
     /// How long a daemon that was started waits for what others lack.
     private static let clusterPatience = 15.0
+    private static let interruption = "interrupted while starting"
 
     init(_ directory: PlaygroundDirectory, _ state: PlaygroundState, _ signals: SignalWatch) {
         self.directory = directory
@@ -29,6 +32,11 @@ struct Playground {
         identityDirectory.flatMap { try? ClientIdentity(directory: $0) }
     }
 
+    var controllers: ControllerClient {
+        ControllerClient(
+            addresses: daemons.filter { $0.kind == .controller }.map(\.address), identity: identity)
+    }
+
     func isRunning(_ daemon: DaemonPlan) -> Bool {
         state.processes[daemon.name]?.isRunning(daemon) ?? false
     }
@@ -37,7 +45,7 @@ struct Playground {
     func awaitEnding() throws(Failure) {
         let deadline = Deadline(seconds: 10)
         while !deadline.hasPassed, state.processes.values.contains(where: \.isEnding) {
-            try waitUnlessStopped(milliseconds: 10)
+            try signals.check(after: 10, Self.interruption)
         }
     }
 
@@ -121,13 +129,13 @@ struct Playground {
                 .failure, "there is no program \(daemon.binary): build it first (make build)")
         }
         try checkPorts(of: daemons)
-        try directory.create(directory.path + "/logs")
+        try LocalFiles.createDirectory(directory.path + "/logs")
         let isNew = state.nodeIDs.isEmpty
         for daemon in daemons {
             if daemon.kind == .router {
-                try directory.create(daemon.home)
+                try LocalFiles.createDirectory(daemon.home)
             } else {
-                for data in daemon.data { try directory.create(data) }
+                for data in daemon.data { try LocalFiles.createDirectory(data) }
             }
             if daemon.kind == .prometheus, let prometheus = state.plan.prometheus {
                 try directory.write(
@@ -137,6 +145,7 @@ struct Playground {
             }
             try admit(daemon)
             state.processes[daemon.name] = try DaemonProcess.spawn(daemon)
+            state.removedNodes?.removeAll { $0 == daemon.name }
             try directory.save(state)
             if isNew, daemon.kind == .node { try awaitAdmission(of: daemon) }
         }
@@ -164,6 +173,39 @@ struct Playground {
         ).admitPerson(in: own)
     }
 
+    /// Returns those of the stopped `daemons` that are nodes which the cluster has removed, and
+    /// records them. Only an active controller knows that, so this starts the controllers first.
+    /// A node whose data was deleted does not count, because it can join as a new node.
+    mutating func findRemovedNodes(among stopped: [DaemonPlan]) throws(Failure) -> [String] {
+        let former = stopped.filter { daemon in
+            daemon.kind == .node && state.nodeIDs[daemon.name] != nil
+                && daemon.data.contains {
+                    (try? FileManager.default.contentsOfDirectory(atPath: $0))?.isEmpty == false
+                }
+        }
+        guard !former.isEmpty else { return [] }
+        try checkPorts(of: stopped)
+        let first = stopped.filter { $0.kind == .etcd || $0.kind == .controller }
+        try start(first)
+        // Without an active controller all nodes start, and `waitUntilReady` reports the cause.
+        let deadline = Deadline(seconds: 5)
+        var members: [String]?
+        while members == nil, !deadline.hasPassed, first.allSatisfy(isRunning) {
+            members = try? controllers.call(API.ListNodes(), deadline: deadline).nodes.map(\.name)
+            if members == nil { try signals.check(after: 20, Self.interruption) }
+        }
+        guard let members else { return [] }
+        let check = ReadinessCheck(self)
+        let removed = former.map(\.name).filter { name in
+            !members.contains(name)
+                && (state.removedNodes?.contains(name) == true || check.hasLoggedRemoval(of: name))
+        }
+        for name in removed { state.processes[name] = nil }
+        state.removedNodes = removed.isEmpty ? nil : removed
+        try directory.save(state)
+        return removed
+    }
+
     /// Lets a new node register before the next one starts, so that node-1 gets id 1 and so on. One
     /// that takes long, or dies, is found out by `waitUntilReady`.
     private func awaitAdmission(of daemon: DaemonPlan) throws(Failure) {
@@ -171,13 +213,7 @@ struct Playground {
         while !deadline.hasPassed, isRunning(daemon) {
             let page = try? AdminPage.get("/readyz", from: daemon.admin, deadline: deadline)
             if page?.status == 200 { return }
-            try waitUnlessStopped(milliseconds: 10)
-        }
-    }
-
-    private func waitUnlessStopped(milliseconds: Int) throws(Failure) {
-        if signals.waitForStop(milliseconds: milliseconds) {
-            throw Failure(.interrupted, "interrupted while starting")
+            try signals.check(after: 10, Self.interruption)
         }
     }
 
@@ -193,7 +229,7 @@ struct Playground {
                     "not ready after \(Int(seconds)) s: \(obstacle.reason)"
                         + tail(of: obstacle.daemon))
             }
-            try waitUnlessStopped(milliseconds: 50)
+            try signals.check(after: 50, Self.interruption)
         }
         for name in readiness.forgotten?.sorted() ?? [] {
             Terminal.say("not waiting for \(name): it was removed from the cluster")
@@ -218,10 +254,8 @@ struct Playground {
                     "\(daemon.name) is running but not ready after \(Int(seconds)) s: \(obstacle.reason)"
                         + tail(of: daemon))
             }
-            if signals.waitForStop(milliseconds: 50) {
-                throw Failure(
-                    .interrupted, "\(daemon.name) is running but not ready yet: \(obstacle.reason)")
-            }
+            try signals.check(
+                after: 50, "\(daemon.name) is running but not ready yet: \(obstacle.reason)")
         }
         return nil
     }
@@ -233,7 +267,8 @@ struct Playground {
         for daemon in daemons where !isRunning(daemon) {
             throw Failure(.failure, "\(daemon.name) exited while starting" + tail(of: daemon))
         }
-        let (obstacle, nodes) = readiness.obstacle(to: daemons)
+        let obstacle = readiness.obstacle(to: daemons)
+        let nodes = readiness.nodeIDs
         if nodes != state.nodeIDs, !nodes.isEmpty {
             state.nodeIDs.merge(nodes) { _, new in new }
             try directory.save(state)
@@ -301,7 +336,9 @@ struct Playground {
 
     /// The end of a daemon's log, as the rest of a message.
     func tail(of daemon: DaemonPlan) -> String {
-        let lines = LogTail.lines(of: daemon.log, count: 15)
+        let lines =
+            LocalFiles.tail(of: daemon.log, bytesMax: 16_384)?.split(separator: "\n").suffix(15)
+            ?? []
         guard !lines.isEmpty else { return "; its log \(daemon.log) is empty" }
         return "; the end of \(daemon.log):\n" + lines.map { "  " + $0 }.joined(separator: "\n")
     }
@@ -323,20 +360,5 @@ struct Playground {
                 bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
             }
         }
-    }
-}
-
-/// The last lines of a log file.
-enum LogTail {
-    static func lines(of path: String, count: Int) -> [String] {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return [] }
-        defer { close(descriptor) }
-        let end = lseek(descriptor, 0, SEEK_END)
-        lseek(descriptor, max(0, end - 16_384), SEEK_SET)
-        var bytes = [UInt8](repeating: 0, count: 16_384)
-        let read = Glibc.read(descriptor, &bytes, bytes.count)
-        return String(decoding: bytes[..<max(0, read)], as: UTF8.self)
-            .split(separator: "\n").suffix(count).map(String.init)
     }
 }

@@ -63,7 +63,7 @@ enum PlaygroundCommands {
             path: ["playground", "down"], summary: "stop all daemons of a playground",
             flags: [
                 .toggle("wipe", "remove its data, logs and files as well"),
-                .toggle("yes", "do not ask for confirmation"),
+                .yes,
             ],
             examples: [
                 "playground down --dir /tmp/rk", "playground down --dir /tmp/rk --wipe --yes",
@@ -117,7 +117,7 @@ enum PlaygroundCommands {
             try refuseContradiction(invocation, state.plan, requested, directory)
         }
         if let refusal = directory.ownershipRefusal { throw refusal }
-        try directory.create(directory.path)
+        try LocalFiles.createDirectory(directory.path)
         var playground: Playground
         do {
             let lock = try directory.lock()
@@ -129,21 +129,32 @@ enum PlaygroundCommands {
             try useBackups(of: requested, in: &playground)
             try playground.awaitEnding()
             let missing = playground.daemons.filter { !playground.isRunning($0) }
-            if missing.isEmpty {
-                Terminal.say("the playground in \(directory.path) is already running")
-                guard invocation.has("detach") else {
-                    throw Failure(
-                        .refused,
-                        "see: kvctl playground status --dir \(Shell.quote(directory.path))")
-                }
-            } else {
-                Terminal.say(announcement(playground, missing, isNew: old == nil))
-            }
             // They may hold the operator's files, such as a CA root secret.
             let existing = directory.folders(playground.state)
+            let hasStarted: Bool
             do throws(Failure) {
-                if !missing.isEmpty { try playground.start(missing) }
-                try playground.waitUntilReady(playground.daemons, seconds: timeout)
+                let removed = try playground.findRemovedNodes(among: missing)
+                let wanted = missing.filter { !removed.contains($0.name) }
+                hasStarted = !wanted.isEmpty
+                if hasStarted {
+                    Terminal.say(announcement(playground, wanted, isNew: old == nil))
+                    // The search for removed nodes may have started the controllers.
+                    try playground.start(wanted.filter { !playground.isRunning($0) })
+                } else {
+                    Terminal.say("the playground in \(directory.path) is already running")
+                    guard invocation.has("detach") else {
+                        throw Failure(
+                            .refused,
+                            "see: kvctl playground status --dir \(Shell.quote(directory.path))")
+                    }
+                }
+                for name in removed {
+                    Terminal.say(
+                        "not waiting for \(name): it was removed from the cluster, and stays stopped"
+                    )
+                }
+                try playground.waitUntilReady(
+                    playground.daemons.filter { !removed.contains($0.name) }, seconds: timeout)
             } catch {
                 let wasStarted = !playground.state.processes.isEmpty
                 let stopped = try playground.stop(missing)
@@ -154,16 +165,15 @@ enum PlaygroundCommands {
                 }
                 throw error
             }
-            if !missing.isEmpty {
+            if hasStarted {
                 let milliseconds = Int((Deadline.now() - began) / 1_000_000)
                 Terminal.say("ready after \(Quantity.milliseconds(milliseconds))")
             }
         }
         guard invocation.has("detach") else { return try LiveStatus.run(&playground, invocation) }
-        invocation.output.print(directory.publicFile(playground.state).json) { _ in
+        return invocation.output.print(directory.publicFile(playground.state).json) { _ in
             PlaygroundHints.lines(playground, isDetached: true)
         }
-        return .ok
     }
 
     /// Backup flags also apply to an existing playground. A shared destination replaces separate
@@ -184,7 +194,7 @@ enum PlaygroundCommands {
         }
         if let key = requested.backupKey { try playground.use(key, for: \.backupKey, by: both) }
         if let path = requested.backupDestination, !path.hasPrefix("s3://") {
-            try playground.directory.create(path)
+            try LocalFiles.createDirectory(path)
         }
     }
 
@@ -197,7 +207,7 @@ enum PlaygroundCommands {
         let whole =
             isRelative ? FileManager.default.currentDirectoryPath + "/" + location : location
         if !location.hasPrefix("s3://") {
-            _ = try failing { () throws(DatabaseError) in try ObjectStoreLocation.open(whole) }
+            _ = try failing(library: ObjectStoreLocation.open(whole))
         }
         return whole
     }
@@ -206,24 +216,18 @@ enum PlaygroundCommands {
         _ invocation: Invocation, binaries: String
     ) throws(Failure) -> PlaygroundPlan {
         var plan = PlaygroundPlan()
-        if let nodes = try invocation.int("nodes", in: 1...PlaygroundPlan.nodesMax) {
-            plan.nodes = nodes
-        }
-        if let spares = try invocation.int("spares", in: 0...PlaygroundPlan.nodesMax) {
-            plan.spares = spares
-        }
-        if let routers = try invocation.int("routers", in: 1...PlaygroundPlan.routersMax) {
-            plan.routers = routers
-        }
-        if let controllers = try invocation.int(
-            "controllers", in: 1...PlaygroundPlan.controllersMax)
+        func read(_ flag: String, into number: inout Int, _ range: ClosedRange<Int>) throws(Failure)
         {
-            plan.controllers = controllers
+            number = try invocation.int(flag, in: range) ?? number
         }
+        try read("nodes", into: &plan.nodes, 1...PlaygroundPlan.nodesMax)
+        try read("spares", into: &plan.spares, 0...PlaygroundPlan.nodesMax)
+        try read("routers", into: &plan.routers, 1...PlaygroundPlan.routersMax)
+        try read("controllers", into: &plan.controllers, 1...PlaygroundPlan.controllersMax)
         if let metadata = invocation.string("metadata") {
-            guard PlaygroundPlan.metadataForms.contains(metadata) else {
-                throw invocation.usage("--metadata must be embedded or etcd, not \(metadata)")
-            }
+            try invocation.require(
+                PlaygroundPlan.metadataForms.contains(metadata),
+                "--metadata must be embedded or etcd, not \(metadata)")
             guard metadata != "etcd" || EtcdProgram.isInstalled else {
                 throw Failure(
                     .refused,
@@ -235,42 +239,35 @@ enum PlaygroundCommands {
         plan.backup = try backupLocation(invocation, "backup-to")
         plan.dataBackup = try backupLocation(invocation, "data-backup-to")
         plan.backupDestination = try backupLocation(invocation, "backup-destination")
-        guard plan.backupDestination == nil || (plan.backup == nil && plan.dataBackup == nil) else {
-            throw invocation.usage(
-                "--backup-destination cannot be used with --backup-to or --data-backup-to")
-        }
+        try invocation.require(
+            plan.backupDestination == nil || (plan.backup == nil && plan.dataBackup == nil),
+            "--backup-destination cannot be used with --backup-to or --data-backup-to")
         plan.backupKey = invocation.string("backup-key").map {
             $0.hasPrefix("/") ? $0 : FileManager.default.currentDirectoryPath + "/" + $0
         }
         _ = try BackupSource.readKeys(plan.backupKey)
-        if let replicas = try invocation.int("replicas", in: 1...5) { plan.replicas = replicas }
-        if let groups = try invocation.int("groups", in: 1...1000) { plan.groups = groups }
-        if let disks = try invocation.int("disks", in: 1...PlaygroundPlan.disksMax) {
-            plan.disks = disks
-        }
+        try read("replicas", into: &plan.replicas, 1...5)
+        try read("groups", into: &plan.groups, 1...1000)
+        try read("disks", into: &plan.disks, 1...PlaygroundPlan.disksMax)
         plan.zones = try invocation.int("zones", in: 1...PlaygroundPlan.nodesMax)
-        let portMax = 65_535 - PlaygroundPlan.portSpan
-        if let base = try invocation.int("port-base", in: 1024...portMax) { plan.portBase = base }
-        guard plan.replicas % 2 == 1 else {
-            throw invocation.usage("--replicas must be 1, 3 or 5, not \(plan.replicas)")
-        }
+        try read("port-base", into: &plan.portBase, 1024...65_535 - PlaygroundPlan.portSpan)
+        try invocation.require(
+            plan.replicas % 2 == 1, "--replicas must be 1, 3 or 5, not \(plan.replicas)")
         if !invocation.has("spares") {
             plan.spares = min(plan.spares, max(0, plan.nodes - plan.replicas))
         }
-        guard plan.nodes - plan.spares >= plan.replicas else {
-            throw invocation.usage(
-                "\(plan.replicas) replicas need \(plan.replicas) nodes that are not spares; "
-                    + "--nodes \(plan.nodes) --spares \(plan.spares) leaves \(max(0, plan.nodes - plan.spares))"
-            )
-        }
-        guard plan.controllers % 2 == 1 else {
-            throw invocation.usage(
-                "--controllers must be 1, 3 or 5, not \(plan.controllers): an even number adds no fault tolerance"
-            )
-        }
-        guard !invocation.has("secure") || !invocation.has("open") else {
-            throw invocation.usage("--secure and --open cannot be used together")
-        }
+        try invocation.require(
+            plan.nodes - plan.spares >= plan.replicas,
+            "\(plan.replicas) replicas need \(plan.replicas) nodes that are not spares; "
+                + "--nodes \(plan.nodes) --spares \(plan.spares) leaves \(max(0, plan.nodes - plan.spares))"
+        )
+        try invocation.require(
+            plan.controllers % 2 == 1,
+            "--controllers must be 1, 3 or 5, not \(plan.controllers): an even number adds no fault tolerance"
+        )
+        try invocation.require(
+            !invocation.has("secure") || !invocation.has("open"),
+            "--secure and --open cannot be used together")
         plan.security =
             invocation.has("open") ? nil : invocation.has("secure") ? .require : .accept
         let rules = invocation.string("rules")

@@ -13,6 +13,8 @@ struct PlaygroundState: Codable {
     var processes: [String: DaemonProcess] = [:]
     /// Ids that the controller gave to nodes, by name.
     var nodeIDs: [String: Int] = [:]
+    /// The nodes that `playground up` leaves stopped because the cluster has removed them.
+    var removedNodes: [String]?
 
     init(plan: PlaygroundPlan) {
         self.plan = plan
@@ -39,21 +41,15 @@ struct PlaygroundDirectory {
         if !absolute.hasPrefix("/") {
             absolute = FileManager.default.currentDirectoryPath + "/" + absolute
         }
-        if let resolved = realpath(absolute, nil) {
-            absolute = String(cString: resolved)
-            free(resolved)
-        }
+        absolute = LocalFiles.realPath(absolute) ?? absolute
         while absolute.count > 1, absolute.hasSuffix("/") { absolute.removeLast() }
         guard !absolute.contains(","), absolute != "/" else {
             throw Failure(.usage, "\(absolute) cannot hold a playground: choose another directory")
         }
         path = absolute
-        guard let program = realpath("/proc/self/exe", nil) else {
-            throw Failure(
-                .failure, "cannot find kvctl's own path: \(String(cString: strerror(errno)))")
+        guard let programPath = LocalFiles.realPath("/proc/self/exe") else {
+            throw .system("cannot find kvctl's own path")
         }
-        defer { free(program) }
-        let programPath = String(cString: program)
         let own = String(
             programPath[..<(programPath.lastIndex(of: "/") ?? programPath.startIndex)])
         // The packages install kvctl in bin, and the daemons in sbin.
@@ -72,9 +68,7 @@ struct PlaygroundDirectory {
             }
             return nil
         }
-        try failing { () throws(ClientError) in
-            try PlaygroundFile.refuseNewer(data, file(Self.stateName))
-        }
+        try failing(PlaygroundFile.refuseNewer(data, file(Self.stateName)))
         do {
             return try JSONDecoder().decode(PlaygroundState.self, from: data)
         } catch {
@@ -133,16 +127,6 @@ struct PlaygroundDirectory {
         DirectoryOwnership(path).refusal.map { Failure(.refused, $0) }
     }
 
-    /// Creates the directory, or the one of a daemon in it.
-    func create(_ directory: String) throws(Failure) {
-        do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true)
-        } catch {
-            throw Failure(.failure, "cannot create \(directory): \(error)")
-        }
-    }
-
     /// Writes the file `name` in the directory of `daemon`.
     func write(_ text: String, to name: String, of daemon: DaemonPlan) throws(Failure) {
         try replace("\(daemon.name)/\(name)", with: Data(text.utf8))
@@ -194,9 +178,7 @@ final class PlaygroundLock {
 
     fileprivate init(_ path: String) throws(Failure) {
         descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
-        guard descriptor >= 0 else {
-            throw Failure(.failure, "cannot open \(path): \(String(cString: strerror(errno)))")
-        }
+        guard descriptor >= 0 else { throw .system("cannot open \(path)") }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
             close(descriptor)
             throw Failure(

@@ -101,8 +101,7 @@ struct PlaygroundPlan: Codable, Hashable {
         }
         if let prometheus {
             all.append(
-                DaemonPlan(
-                    prometheus, in: directory, port: PrometheusPlan.port(base: portBase)))
+                .prometheus(prometheus, in: directory, port: PrometheusPlan.port(base: portBase)))
         }
         return all
     }
@@ -142,29 +141,16 @@ struct DaemonPlan {
     /// Without the program's name.
     private(set) var arguments: [String] = []
 
-    init(
-        kind: Kind, name: String, binary: String, home: String, log: String, port: Int,
-        isSpare: Bool, disks: Int
-    ) {
-        self.kind = kind
-        self.name = name
-        self.binary = binary
-        self.home = home
-        self.log = log
-        self.port = port
-        self.isSpare = isSpare
-        self.disks = disks
-    }
-
-    init(_ prometheus: PrometheusPlan, in directory: String, port: Int) {
-        self.init(
-            kind: .prometheus, name: "prometheus", binary: prometheus.binary,
+    static func prometheus(_ plan: PrometheusPlan, in directory: String, port: Int) -> DaemonPlan {
+        var daemon = DaemonPlan(
+            kind: .prometheus, name: "prometheus", binary: plan.binary,
             home: "\(directory)/prometheus", log: "\(directory)/logs/prometheus.log", port: port,
             isSpare: false, disks: 1)
-        arguments = [
-            "--config.file=\(home)/prometheus.yml", "--storage.tsdb.path=\(data[0])",
-            "--web.listen-address=\(address)",
+        daemon.arguments = [
+            "--config.file=\(daemon.home)/prometheus.yml", "--storage.tsdb.path=\(daemon.data[0])",
+            "--web.listen-address=\(daemon.address)",
         ]
+        return daemon
     }
 
     var address: String { "127.0.0.1:\(port)" }

@@ -12,23 +12,29 @@ struct PlaygroundReport {
     }
 
     let daemons: [Daemon]
+    private let removedNodes: [String]
     /// The controller's `status`; nil when it does not answer.
     let status: APIReply<StatusView>?
 
     init(_ playground: Playground, timeout: Double) {
+        removedNodes = playground.state.removedNodes ?? []
         daemons = playground.daemons.map { plan in
             let process = playground.state.processes[plan.name]
             let state =
                 playground.isRunning(plan) ? "running" : process == nil ? "stopped" : "died"
             return Daemon(plan: plan, pid: state == "running" ? process?.pid : nil, state: state)
         }
-        let controllers = playground.daemons.filter { $0.kind == .controller }.map(\.address)
-        status = try? ControllerClient(addresses: controllers, identity: playground.identity)
-            .call(API.Status(), deadline: Deadline(seconds: timeout))
+        status = try? playground.controllers.call(
+            API.Status(), deadline: Deadline(seconds: timeout))
+    }
+
+    /// The daemons that should run but do not.
+    private var missing: [Daemon] {
+        daemons.filter { $0.state != "running" && !removedNodes.contains($0.plan.name) }
     }
 
     var isHealthy: Bool {
-        daemons.allSatisfy { $0.state == "running" } && status?.verdict == "healthy"
+        missing.isEmpty && status?.knownVerdict == .healthy
     }
 
     var isStopped: Bool { daemons.allSatisfy { $0.state == "stopped" } }
@@ -36,7 +42,7 @@ struct PlaygroundReport {
     /// One line that says how things stand.
     func verdictLine(_ palette: Palette) -> String {
         if isStopped { return "stopped: no daemon runs" }
-        let missing = daemons.filter { $0.state != "running" }.map { "\($0.plan.name) \($0.state)" }
+        let missing = missing.map { "\($0.plan.name) \($0.state)" }
         guard let status else {
             let reasons = missing + ["no controller answers"]
             return palette.state("unavailable") + ": " + reasons.joined(separator: "; ")
@@ -46,26 +52,24 @@ struct PlaygroundReport {
     }
 
     func lines(_ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("DAEMON"), .number("PID"), .text("STATE"), .text("SERVES"), .text("ADMIN"),
-            .text("LOG"),
-        ])
-        for daemon in daemons {
-            table.add(
-                [
-                    daemon.plan.name, daemon.pid.map(String.init) ?? "-",
-                    palette.state(daemon.state), daemon.plan.address, daemon.plan.admin,
-                    daemon.plan.log,
-                ])
+        let columns: [TextTable.Column] = [
+            "DAEMON", .number("PID"), "STATE", "SERVES", "ADMIN", "LOG",
+        ]
+        let table = palette.table(daemons, columns) { daemon in
+            [
+                daemon.plan.name, daemon.pid.map(String.init) ?? "-",
+                palette.state(daemon.state), daemon.plan.address, daemon.plan.admin,
+                daemon.plan.log,
+            ]
         }
-        return [verdictLine(palette), ""] + table.lines(palette)
+        return [verdictLine(palette), ""] + table
     }
 
     var json: JSONValue {
         let list = daemons.map { daemon -> JSONValue in
             [
                 "name": .string(daemon.plan.name), "kind": .string(daemon.plan.kind.rawValue),
-                "pid": daemon.pid.map { .integer(Int64($0)) } ?? .null,
+                "pid": daemon.pid.map { .count($0) } ?? .null,
                 "state": .string(daemon.state), "serves": .string(daemon.plan.address),
                 "admin": .string(daemon.plan.admin), "log": .string(daemon.plan.log),
             ]

@@ -106,7 +106,7 @@ struct PlaygroundCA {
     }
 
     private static func content(_ paths: [String]) throws(Failure) -> SecurityDirectory.Content {
-        try failing { () throws(DatabaseError) in try SecurityDirectory(paths).read().content }
+        try failing(library: SecurityDirectory(paths).read().content)
     }
 
     /// Without it the playground goes on until all controllers lose their directories.
@@ -133,29 +133,25 @@ struct PlaygroundCA {
                 .refused,
                 "\(directory.paths[0])/seal is not this playground's CA root secret: move it away")
         }
-        try failing { () throws(DatabaseError) in
-            var content = issue(Identity(kind, daemon.name), days: 30)
-            content.state = kind == .node ? state.withoutPasswords : state
-            content.rootSecret = kind == .controller ? rootSecret : nil
-            try directory.write(content, Set(SecurityDirectory.File.allCases))
-        }
+        var content = issue(Identity(kind, daemon.name), days: 30)
+        content.state = kind == .node ? state.withoutPasswords : state
+        content.rootSecret = kind == .controller ? rootSecret : nil
+        try failing(library: directory.write(content, Set(SecurityDirectory.File.allCases)))
     }
 
     /// Gives the person at this machine a certificate, for kvctl and clients of the Redis protocol; another one when another
     /// authority signs.
     func admitPerson(in path: String) throws(Failure) {
-        let directory = SecurityDirectory([path])
-        try failing { () throws(DatabaseError) in
-            let known = try directory.read().content
-            guard
-                known.chain.first?.isSigned(by: signer.certificate) != true
-                    || known.state?.authorities != state.authorities
-            else { return }
-            // Two at once write what fits together.
-            var content = issue(Self.admin, days: 3_650, known.key)
-            content.state = state.withoutPasswords
-            try directory.write(content, Set(SecurityDirectory.File.allCases))
-        }
+        let known = try Self.content([path])
+        guard
+            known.chain.first?.isSigned(by: signer.certificate) != true
+                || known.state?.authorities != state.authorities
+        else { return }
+        // Two at once write what fits together.
+        var content = issue(Self.admin, days: 3_650, known.key)
+        content.state = state.withoutPasswords
+        try failing(
+            library: SecurityDirectory([path]).write(content, Set(SecurityDirectory.File.allCases)))
     }
 
     private func issue(

@@ -34,12 +34,9 @@ struct PrometheusPlan: Codable, Hashable {
                 "--with-prometheus: no alert rules found next to \(binaries): specify them with --rules DIR"
             )
         }
-        guard let absolute = realpath(rules, nil) else {
-            throw Failure(.failure, "--rules \(rules): \(String(cString: strerror(errno)))")
-        }
-        defer { free(absolute) }
+        guard let absolute = LocalFiles.realPath(rules) else { throw .system("--rules \(rules)") }
         let plan = Self(
-            binary: binary, rules: String(cString: absolute),
+            binary: binary, rules: absolute,
             runbooks: ShippedFiles.runbooks(near: binaries))
         guard access(plan.rules + "/alerts", R_OK) == 0 else {
             throw Failure(.failure, "--rules \(rules): it has no directory 'alerts'")

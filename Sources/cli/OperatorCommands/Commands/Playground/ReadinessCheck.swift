@@ -18,6 +18,8 @@ struct ReadinessCheck {
     private let controller: DaemonPlan
     private let all: [DaemonPlan]
     private let groups: Int
+    /// The IDs of the nodes by name, as the controller reported them during the last check.
+    private(set) var nodeIDs: [String: Int] = [:]
 
     /// Nodes that the cluster has removed, and so refuses; nil where these are waited for like others.
     private(set) var forgotten: Set<String>?
@@ -26,37 +28,33 @@ struct ReadinessCheck {
         forgotten = skipsForgotten ? [] : nil
         all = playground.daemons
         groups = playground.state.plan.groups
-        let plans = all.filter { $0.kind == .controller }
-        controller = plans[0]
-        controllers = ControllerClient(
-            addresses: plans.map(\.address), identity: playground.identity)
+        controller = all.filter { $0.kind == .controller }[0]
+        controllers = playground.controllers
     }
 
-    /// What keeps `daemons` and the cluster from serving, nil when nothing does; and the ids of the
-    /// nodes that the controller knows.
-    mutating func obstacle(to daemons: [DaemonPlan]) -> (Obstacle?, nodes: [String: Int]) {
+    /// Returns what keeps `daemons` or the cluster from serving, or nil if nothing does.
+    mutating func obstacle(to daemons: [DaemonPlan]) -> Obstacle? {
+        nodeIDs = [:]
+        func own(_ daemon: DaemonPlan, _ reason: String) -> Obstacle {
+            Obstacle(reason: reason, daemon: daemon, isOfCluster: false)
+        }
         for daemon in daemons where daemon.kind == .controller {
+            let one = ControllerClient(addresses: [daemon.address], identity: controllers.identity)
             do throws(ClientError) {
-                _ = try ControllerClient(
-                    addresses: [daemon.address], identity: controllers.identity
-                ).call(
-                    API.ListControllers(), deadline: Deadline(seconds: 1))
+                _ = try one.call(API.ListControllers(), deadline: Deadline(seconds: 1))
             } catch {
-                return (
-                    Obstacle(reason: error.message, daemon: daemon, isOfCluster: false), [:]
-                )
+                return own(daemon, error.message)
             }
         }
         let status: APIReply<StatusView>
         do throws(ClientError) {
             status = try controllers.call(API.Status(), deadline: Deadline(seconds: 1))
         } catch {
-            return (Obstacle(reason: error.message, daemon: controller), [:])
+            return Obstacle(reason: error.message, daemon: controller)
         }
-        var ids: [String: Int] = [:]
         var states: [String: String] = [:]
         for node in status.nodes {
-            ids[node.name] = Int(node.id)
+            nodeIDs[node.name] = Int(node.id)
             states[node.name] = node.state
         }
         for daemon in daemons where daemon.kind == .node {
@@ -64,74 +62,52 @@ struct ReadinessCheck {
             let state = states[daemon.name] ?? "not registered"
             // All but dead ones serve; on a busy machine every disk may answer late at first.
             guard ["up", "spare", "ill", "maintenance", "draining"].contains(state) else {
-                return (
-                    Obstacle(
-                        reason: "\(daemon.name) is \(state)", daemon: daemon, isOfCluster: false),
-                    ids
-                )
+                return own(daemon, "\(daemon.name) is \(state)")
             }
         }
         let known = status.groups
         guard known.count >= groups else {
-            let reason = "\(known.count) of \(groups) groups placed"
-            return (Obstacle(reason: reason, daemon: controller), ids)
+            return Obstacle(reason: "\(known.count) of \(groups) groups placed", daemon: controller)
         }
-        for group in known
-        where group.leader.value == nil && group.served != true {
+        for group in known where group.leader.value == nil && group.served != true {
             let member = group.replicas.first?.node
-            let daemon = all.first { $0.name == member } ?? controller
-            return (
-                Obstacle(
-                    reason: "group \(group.id) "
-                        + (group.leaderless == true ? "is not served" : "has no leader"),
-                    daemon: daemon), ids
-            )
+            let problem = group.leaderless == true ? "is not served" : "has no leader"
+            return Obstacle(
+                reason: "group \(group.id) \(problem)",
+                daemon: all.first { $0.name == member } ?? controller)
         }
         for daemon in daemons where daemon.kind == .router {
             let page = try? AdminPage.get(
                 "/readyz", from: daemon.admin, deadline: Deadline(seconds: 1))
             guard page?.status == 200 else {
                 let reason = page?.body.split(separator: "\n").first.map(String.init) ?? "no answer"
-                return (
-                    Obstacle(
-                        reason: "\(daemon.name) is not ready: \(reason)", daemon: daemon,
-                        isOfCluster: false), ids
-                )
+                return own(daemon, "\(daemon.name) is not ready: \(reason)")
             }
         }
         if isUpgrading() {
-            return (
-                Obstacle(
-                    reason: "the cluster format version is not finalized yet", daemon: controller),
-                ids
-            )
+            return Obstacle(
+                reason: "the cluster format version is not finalized yet", daemon: controller)
         }
-        for daemon in daemons where daemon.kind == .prometheus {
-            let page = try? AdminPage.get(
-                "/-/ready", from: daemon.admin, deadline: Deadline(seconds: 1))
-            guard page?.status == 200 else {
-                return (
-                    Obstacle(
-                        reason: "\(daemon.name) is not ready", daemon: daemon, isOfCluster: false),
-                    ids
-                )
-            }
-        }
-        return (nil, ids)
+        return daemons.first { $0.kind == .prometheus && !Self.isAlive($0) }
+            .map { own($0, "\($0.name) is not ready") }
     }
 
     /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
     private mutating func isSkipped(_ name: String) -> Bool {
         guard let forgotten else { return false }
         if forgotten.contains(name) { return true }
-        let log = try? controllers.call(
-            API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
-        let wasRemoved = log?.decisions.contains { entry in
-            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
-        }
-        guard wasRemoved == true else { return false }
+        guard hasLoggedRemoval(of: name) else { return false }
         self.forgotten?.insert(name)
         return true
+    }
+
+    /// Returns whether the event log records that a node of this name was removed.
+    func hasLoggedRemoval(of name: String) -> Bool {
+        let log = try? controllers.call(
+            API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
+        return (log?.decisions ?? []).contains { entry in
+            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
+        }
     }
 
     /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.

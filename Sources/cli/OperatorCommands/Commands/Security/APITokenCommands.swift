@@ -21,7 +21,8 @@ enum APITokenCommands {
             run: createAPIToken),
         Command(
             path: ["api-token", "list"], summary: "list API tokens with their role and expiry time",
-            examples: ["api-token list --dir /tmp/rk"], run: listAPITokens),
+            examples: ["api-token list --dir /tmp/rk"],
+            run: Command.showing(API.ListAPITokens(), lines)),
         Command(
             path: ["api-token", "revoke"], summary: "revoke an API token immediately",
             positionals: [Positional(name: "NAME")],
@@ -43,25 +44,17 @@ enum APITokenCommands {
         let result: JSONValue = [
             "name": .string(name), "role": .string(role), "token": .string(token),
         ]
-        invocation.output.print(result, line: token)
-        return .ok
+        return invocation.output.print(result, line: token)
     }
 
-    private static func listAPITokens(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try invocation.output.show(API.ListAPITokens(), from: Cluster(invocation)) {
-            list, palette in
-            guard !list.tokens.isEmpty else { return ["no API tokens"] }
-            var table = TextTable([
-                .text("NAME"), .text("ROLE"), .text("CREATED"), .text("EXPIRES"),
-            ])
-            for token in list.tokens {
-                let expiry = token.expiresAt.value.map { Clock.text(Int(clamping: $0)) } ?? "never"
-                table.add([
-                    token.name, token.role, Clock.text(Int(clamping: token.createdAt)),
-                    token.expired ? "\(expiry) (expired)" : expiry,
-                ])
-            }
-            return table.lines(palette)
+    private static func lines(_ list: APITokensView, _ palette: Palette) -> [String] {
+        guard !list.tokens.isEmpty else { return ["no API tokens"] }
+        return palette.table(list.tokens, ["NAME", "ROLE", "CREATED", "EXPIRES"]) { token in
+            let expiry = token.expiresAt.value.map { Clock.text($0) } ?? "never"
+            return [
+                token.name, token.role, Clock.text(token.createdAt),
+                token.expired ? "\(expiry) (expired)" : expiry,
+            ]
         }
     }
 
@@ -69,7 +62,6 @@ enum APITokenCommands {
         let name = invocation.positionals[0]
         try Cluster(invocation).call(API.RevokeAPIToken(name: name))
         let result: JSONValue = ["name": .string(name), "revoked": true]
-        invocation.output.print(result, line: "revoked API token \(name)")
-        return .ok
+        return invocation.output.print(result, line: "revoked API token \(name)")
     }
 }

@@ -58,7 +58,7 @@ enum AuditReport {
             return "\(OperationReport.time(Int(clamping: command.at)))  #\(command.number)  "
                 + "\(proven)\(TextTable.plain(command.caller)) (\(command.address))  "
                 + "\(command.verb) \(TextTable.plain(command.arguments))  "
-                + (outcome == "done" ? palette.good(words) : palette.warning(words))
+                + (command.knownOutcome == .done ? palette.good(words) : palette.warning(words))
         }
     }
 

@@ -43,10 +43,7 @@ enum CertificateCommands {
             summary:
                 "list mTLS certificates, join tokens and CA rotation progress",
             examples: ["certs list --dir /tmp/rk", "certs list --dir /tmp/rk -o json"],
-            run: { (invocation) throws(Failure) in
-                try invocation.output.show(
-                    API.ListCertificates(), from: Cluster(invocation), CertificateReport.lines)
-            }),
+            run: Command.showing(API.ListCertificates(), CertificateReport.lines)),
         Command(
             path: ["certs", "ca"],
             summary: "print the CA certificate (PEM) for clients and Prometheus",
@@ -66,7 +63,7 @@ enum CertificateCommands {
             positionals: [
                 Positional(name: "KIND|NAME"), Positional(name: "NAME", isRequired: false),
             ],
-            flags: [.toggle("yes", "do not ask for confirmation")],
+            flags: [.yes],
             examples: [
                 "certs revoke node node-3 --dir /tmp/rk", "certs revoke anna --yes --dir /tmp/rk",
             ],
@@ -83,7 +80,7 @@ enum CertificateCommands {
                 .toggle(
                     "finish",
                     "stop trusting the old CA now, even if its certificates are in use"),
-                .toggle("yes", "do not ask for confirmation"),
+                .yes,
             ],
             examples: [
                 "certs rotate --dir /tmp/rk", "certs rotate --new-root-secret --dir /tmp/rk",
@@ -108,9 +105,8 @@ enum CertificateCommands {
                 "the number of a token has 16 hexadecimal digits, not '\(text)'")
         }
         try Cluster(invocation).call(API.RevokeJoinToken(number: number))
-        invocation.output.print(
+        return invocation.output.print(
             ["number": .string(text), "ended": true], line: "join token \(text) is revoked")
-        return .ok
     }
 
     private static func makeToken(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -139,10 +135,9 @@ enum CertificateCommands {
         let text = token.text { crc32c($0) }
         let document: JSONValue = [
             "token": .string(text), "number": .string(hex(token.number)), "role": .string(role),
-            "name": name.map(JSONValue.string) ?? .null, "seconds": .number(seconds),
+            "name": .text(name), "seconds": .number(seconds),
         ]
-        invocation.output.print(document, line: text)
-        return .ok
+        return invocation.output.print(document, line: text)
     }
 
     private static func showCAs(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -161,11 +156,10 @@ enum CertificateCommands {
             }
             authorities.append(next)
         }
-        invocation.output.print(["authorities": JSONValue(encoding: authorities)]) { _ in
+        return invocation.output.print(["authorities": JSONValue(encoding: authorities)]) { _ in
             // Each ends its own last line.
             authorities.map { String($0.certificate.dropLast()) }
         }
-        return .ok
     }
 
     private static func revoke(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -191,10 +185,9 @@ enum CertificateCommands {
         try invocation.confirmation.require(
             "\(found) \(name) will be cut off immediately", word: name)
         try cluster.call(API.RevokeCertificates(name: name, kind: found))
-        invocation.output.print(
+        return invocation.output.print(
             ["kind": .string(found), "name": .string(name), "revoked": true],
             line: "the certificates of \(found) \(name) are revoked")
-        return .ok
     }
 
     private static func memberNames(ofKind kind: String, _ cluster: Cluster) throws(Failure)
@@ -212,9 +205,9 @@ enum CertificateCommands {
     private static func rotate(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         if invocation.has("finish") {
-            guard !invocation.has("new-root-secret") else {
-                throw invocation.usage("--finish and --new-root-secret cannot be used together")
-            }
+            try invocation.require(
+                !invocation.has("new-root-secret"),
+                "--finish and --new-root-secret cannot be used together")
             let missing = try cluster.call(API.ListCertificates()).missing
             if !missing.isEmpty {
                 let names = missing.map { "\($0.kind) \($0.name)" }
@@ -226,26 +219,24 @@ enum CertificateCommands {
             try cluster.call(
                 API.RotateCA(to: invocation.has("new-root-secret") ? "new-seal" : nil))
         }
-        invocation.output.print(try cluster.call(API.ListCertificates()), CertificateReport.lines)
-        return .ok
+        return invocation.output.print(
+            try cluster.call(API.ListCertificates()), CertificateReport.lines)
     }
 }
 
 enum CertificateReport {
     static func lines(_ response: CertificatesView, _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("KIND"), .text("NAME"), .text("STATE"), .text("EXPIRES"), .text("CA"),
-        ])
-        for holder in response.certificates {
+        let columns: [TextTable.Column] = ["KIND", "NAME", "STATE", "EXPIRES", "CA"]
+        let table = palette.table(response.certificates, columns) { holder in
             let state = holder.state
-            table.add([
+            return [
                 holder.kind, holder.name,
                 ["good", "own"].contains(state) ? palette.good(state) : palette.warning(state),
                 holder.until.value.map { OperationReport.time(Int(clamping: $0)) } ?? "-",
                 holder.authority.value.map { "\($0)" } ?? "-",
-            ])
+            ]
         }
-        var lines = table.lines(palette)
+        var lines = table
         for token in response.tokens {
             let name = token.name.value.map { " \($0)" } ?? ""
             lines.append(

@@ -40,9 +40,8 @@ enum Login {
             }.filter { own.isSigned(by: $0) }
         content.state = admission.state
         try Contexts.makeDirectory()
-        try failing { () throws(DatabaseError) in
-            try SecurityDirectory([directory]).write(content, [.key, .certificate, .state])
-        }
+        try failing(
+            library: SecurityDirectory([directory]).write(content, [.key, .certificate, .state]))
         contexts.contexts[label] = .init(controllers: addresses, identity: directory)
         contexts.current = label
         try contexts.write()

@@ -43,9 +43,7 @@ enum LoginCommands {
 
     private static func login(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        guard Identity.isValidName(name) else {
-            throw invocation.usage("'\(name)' is not a valid user name")
-        }
+        try invocation.require(Identity.isValidName(name), "'\(name)' is not a valid user name")
         let contexts = try Contexts.read()
         let addresses = try ClusterAddress.controllers(invocation, contexts)
         // A new name is one to be made.
@@ -59,12 +57,11 @@ enum LoginCommands {
         }
         let document: JSONValue = [
             "user": .string(name), "context": .string(label), "identity": .string(directory),
-            "until": .integer(Int64(until)),
+            "until": .count(until),
         ]
-        invocation.output.print(
+        return invocation.output.print(
             document,
             line: "logged in as \(name) until \(OperationReport.time(until)), context \(label)")
-        return .ok
     }
 
     /// How to authenticate the controller before the password is sent.
@@ -85,9 +82,8 @@ enum LoginCommands {
         let authorities = (known?.authorities ?? []).compactMap { Certificate(der: $0.certificate) }
         guard authorities.isEmpty else { return .authorities(authorities) }
         let deadline = Deadline(seconds: try invocation.requestTimeout())
-        let shown = try failing { () throws(ClientError) in
-            try ControllerConnection.chain(shownBy: addresses[0], deadline: deadline)
-        }
+        let shown = try failing(
+            ControllerConnection.chain(shownBy: addresses[0], deadline: deadline))
         guard let authority = shown.last, shown.count > 1 else {
             throw Failure(.refused, "\(addresses[0]) presented no CA certificate")
         }
@@ -114,22 +110,20 @@ enum LoginCommands {
         let list: [JSONValue] = sorted.map { name, context in
             [
                 "name": .string(name), "current": .bool(name == contexts.current),
-                "controllers": .array(context.controllers.map { .string($0) }),
-                "identity": context.identity.map { .string($0) } ?? .null,
+                "controllers": .texts(context.controllers),
+                "identity": .text(context.identity),
             ]
         }
-        invocation.output.print(["contexts": .array(list)]) { palette in
+        return invocation.output.print(["contexts": .array(list)]) { palette in
             guard !list.isEmpty else { return ["no contexts; kvctl user login creates one"] }
-            var table = TextTable([.text("CONTEXT"), .text("CONTROLLERS"), .text("IDENTITY")])
-            for (name, context) in sorted {
-                table.add([
+            let columns: [TextTable.Column] = ["CONTEXT", "CONTROLLERS", "IDENTITY"]
+            return palette.table(sorted, columns) { name, context in
+                [
                     name + (name == contexts.current ? " *" : ""),
                     context.controllers.joined(separator: ","), context.identity ?? "-",
-                ])
+                ]
             }
-            return table.lines(palette)
         }
-        return .ok
     }
 
     private static func useContext(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -13,10 +13,7 @@ enum SecurityCommands {
             path: ["security", "status"],
             summary: "show the authentication (mTLS) mode and the next step",
             examples: ["security status --dir /tmp/rk", "security status --dir /tmp/rk -o json"],
-            run: { (invocation) throws(Failure) in
-                try invocation.output.show(
-                    API.SecurityStatus(), from: Cluster(invocation), SecurityReport.lines)
-            }),
+            run: Command.showing(API.SecurityStatus(), SecurityReport.lines)),
         Command(
             path: ["security", "accept"],
             summary: "enable mTLS, but still accept unauthenticated connections",
@@ -37,7 +34,7 @@ enum SecurityCommands {
             flags: [
                 .toggle("dry-run", "only list what would be cut off"),
                 .option("without", "NAME,...", "proceed even if these daemons have no certificate"),
-                .toggle("yes", "do not ask for confirmation"),
+                .yes,
             ],
             examples: [
                 "security require --dry-run --dir /tmp/rk", "security require --yes --dir /tmp/rk",
@@ -47,7 +44,7 @@ enum SecurityCommands {
             path: ["security", "disable"],
             summary: "disable authentication: every connection has full access",
             details: "Certificates are kept, and kvctl security accept reuses them.",
-            flags: [.toggle("yes", "do not ask for confirmation")],
+            flags: [.yes],
             examples: ["security disable --yes --dir /tmp/rk"], run: openConnections),
         Command(
             path: ["security", "admin"],
@@ -98,15 +95,13 @@ enum SecurityCommands {
         if !invocation.has("no-wait") {
             status = try settledStatus(cluster)
         }
-        invocation.output.print(status, SecurityReport.lines)
-        return .ok
+        return invocation.output.print(status, SecurityReport.lines)
     }
 
     private static func requireAuthentication(_ invocation: Invocation) throws(Failure) -> ExitCode
     {
         let cluster = try Cluster(invocation)
-        let names = (invocation.string("without") ?? "").split(separator: ",")
-            .map(String.init)
+        let names = invocation.list("without")
         let request = API.RequireAuthentication(without: names)
         let plan = try settledStatus(cluster, planning: request)
         let (clients, silent) = try unprovenClients(cluster)
@@ -115,8 +110,7 @@ enum SecurityCommands {
             var fields = plan.json.fields
             fields["clients"] = JSONValue(encoding: clients)
             fields["silentRouters"] = JSONValue(encoding: silent)
-            invocation.output.print(JSONValue.object(fields)) { _ in cutOff }
-            return .ok
+            return invocation.output.print(JSONValue.object(fields)) { _ in cutOff }
         }
         let count = plan.strangers.count + clients.count + names.count
         if count > 0 || !silent.isEmpty, !invocation.confirmation.isGiven {
@@ -188,8 +182,7 @@ enum SecurityCommands {
         // A daemon that has not yet learned that plaintext is allowed would refuse the others.
         _ = try settledStatus(cluster)
         try cluster.call(API.DisableAuthentication())
-        invocation.output.print(try cluster.call(API.SecurityStatus()), SecurityReport.lines)
-        return .ok
+        return invocation.output.print(try cluster.call(API.SecurityStatus()), SecurityReport.lines)
     }
 
     private static func makeAdmin(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -202,9 +195,8 @@ enum SecurityCommands {
                 name: name, isNew: !users.contains { $0.name == name }, enabled: true,
                 role: "admin", password: "only", secret: UserChange.verifier(of: password)), cluster
         )
-        invocation.output.print(
+        return invocation.output.print(
             user.json, line: "\(name) is an admin; to log in: " + Shell.kvctl("user login", name))
-        return .ok
     }
 }
 
@@ -263,7 +255,7 @@ enum SecurityReport {
         _ plan: SecurityView, _ clients: [UnauthenticatedClient], silent: [String],
         _ palette: Palette
     ) -> [String] {
-        var table = TextTable([.text("WHO"), .text("WHERE"), .text("WHY")])
+        var table = TextTable(["WHO", "WHERE", "WHY"])
         for daemon in plan.obstacles {
             table.add([
                 "\(daemon.kind) \(daemon.name)", "-", daemon.reason,

@@ -21,11 +21,7 @@ enum UserCommands {
         Command(
             path: ["user", "list"], summary: "list users with their roles and permissions",
             examples: ["user list --dir /tmp/rk"],
-            run: { (invocation) throws(Failure) in
-                try invocation.output.show(API.ListUsers(), from: Cluster(invocation)) {
-                    UserReport.lines($0.users, $1)
-                }
-            }),
+            run: Command.showing(API.ListUsers()) { UserReport.lines($0.users, $1) }),
         Command(
             path: ["user", "add"], summary: "create a user; prompts for the password",
             details: """
@@ -75,7 +71,7 @@ enum UserCommands {
             run: setPassword),
         Command(
             path: ["user", "remove"], summary: "remove a user and revoke access immediately",
-            positionals: [userName], flags: [.toggle("yes", "do not ask for confirmation")],
+            positionals: [userName], flags: [.yes],
             examples: ["user remove anna --yes --dir /tmp/rk"], run: removeUser),
     ]
 
@@ -120,24 +116,23 @@ enum UserCommands {
         var change = API.ChangeUser(
             name: invocation.positionals[0], role: invocation.string("role"),
             rules: try rules(invocation))
-        guard !invocation.has("on") || !invocation.has("off") else {
-            throw invocation.usage("--on and --off cannot be used together")
-        }
+        try invocation.require(
+            !invocation.has("on") || !invocation.has("off"),
+            "--on and --off cannot be used together")
         if invocation.has("on") || invocation.has("off") {
             change.enabled = invocation.has("on")
         }
-        guard change.role != nil || change.enabled != nil || change.rules != [] else {
-            throw invocation.usage("nothing to change: pass --role, --allow, --deny, --on or --off")
-        }
+        try invocation.require(
+            change.role != nil || change.enabled != nil || change.rules != [],
+            "nothing to change: pass --role, --allow, --deny, --on or --off")
         return report(try UserChange.apply(change, Cluster(invocation)), invocation)
     }
 
     private static func setPassword(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         let modes = ["keep-old", "revoke-old", "none"].filter { invocation.has($0) }
-        guard modes.count < 2 else {
-            throw invocation.usage("--\(modes[0]) and --\(modes[1]) cannot be used together")
-        }
+        try invocation.require(
+            modes.count < 2, "--\(modes[0]) and --\(modes[1]) cannot be used together")
         let cluster = try Cluster(invocation)
         var change = API.ChangeUser(name: name)
         switch modes.first {
@@ -161,34 +156,30 @@ enum UserCommands {
         try invocation.confirmation.require(
             "user \(name) will be removed and lose access immediately", word: name)
         try cluster.call(API.RemoveUser(name: name))
-        invocation.output.print(
+        return invocation.output.print(
             ["name": .string(name), "removed": true], line: "removed user \(name)")
-        return .ok
     }
 
     private static func report(
         _ user: APIReply<UserView>, _ invocation: Invocation
     ) -> ExitCode {
-        invocation.output.print(user) { UserReport.lines([$0], $1) }
-        return .ok
+        return invocation.output.print(user) { UserReport.lines([$0], $1) }
     }
 }
 
 enum UserReport {
     static func lines(_ users: [UserView], _ palette: Palette) -> [String] {
         guard !users.isEmpty else { return ["there are no users"] }
-        var table = TextTable([
-            .text("USER"), .text("ROLE"), .text("STATE"), .number("PASSWORDS"),
-            .text("PERMISSIONS"),
-        ])
-        for user in users {
+        let columns: [TextTable.Column] = [
+            "USER", "ROLE", "STATE", .number("PASSWORDS"), "PERMISSIONS",
+        ]
+        return palette.table(users, columns) { user in
             let rules = user.rules.map { "\($0.pattern)=\($0.rights)" }
-            table.add([
+            return [
                 user.name, user.role.value ?? "-",
                 user.enabled ? palette.good("on") : palette.warning("off"),
                 "\(user.passwords)", rules.isEmpty ? "-" : rules.joined(separator: " "),
-            ])
+            ]
         }
-        return table.lines(palette)
     }
 }

@@ -10,7 +10,8 @@ enum QuotaCommands {
     static let commands: [Command] = [
         Command(
             path: ["quota", "list"], summary: "list quotas with their usage and rejected requests",
-            examples: ["quota list --dir /tmp/rk"], run: listQuotas),
+            examples: ["quota list --dir /tmp/rk"],
+            run: Command.showing(API.ListQuotas()) { QuotaReport.lines($0.quotas, $1) }),
         Command(
             path: ["quota", "set"],
             summary: "limit the requests or bytes per second of a user or table",
@@ -43,23 +44,15 @@ enum QuotaCommands {
         let named = ["user", "table"].flatMap { kind in
             invocation.strings(kind).map { (kind, $0) }
         }
-        guard named.count == 1 else {
-            throw invocation.usage("give exactly one --user or --table")
-        }
+        try invocation.require(named.count == 1, "give exactly one --user or --table")
         return named[0]
-    }
-
-    private static func listQuotas(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try invocation.output.show(API.ListQuotas(), from: Cluster(invocation)) {
-            QuotaReport.lines($0.quotas, $1)
-        }
     }
 
     private static func setQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let (kind, name) = try quotaSubject(invocation)
-        guard invocation.has("requests") || invocation.has("bytes") else {
-            throw invocation.usage("give --requests, --bytes or both")
-        }
+        try invocation.require(
+            invocation.has("requests") || invocation.has("bytes"),
+            "give --requests, --bytes or both")
         let bytes = invocation.string("bytes").map(SizeText.withoutPerSecond)
         if let warning = bytes.flatMap(SizeText.warning) { invocation.warn("--bytes \(warning)") }
         let cluster = try Cluster(invocation)
@@ -73,8 +66,7 @@ enum QuotaCommands {
         guard let quota else {
             throw Failure(.refused, "the quota was set, but another command has removed it")
         }
-        invocation.output.print(quota) { QuotaReport.lines([$0], $1) }
-        return .ok
+        return invocation.output.print(quota) { QuotaReport.lines([$0], $1) }
     }
 
     private static func removeQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -83,29 +75,28 @@ enum QuotaCommands {
         let result: JSONValue = [
             "kind": .string(kind), "name": .string(name), "removed": .bool(true),
         ]
-        invocation.output.print(result, line: "removed the quota of \(kind) \(name)")
-        return .ok
+        return invocation.output.print(result, line: "removed the quota of \(kind) \(name)")
     }
 }
 
 private enum QuotaReport {
     static func lines(_ quotas: [QuotaView], _ palette: Palette) -> [String] {
         guard !quotas.isEmpty else { return ["no quotas"] }
-        var table = TextTable([
-            .text("KIND"), .text("NAME"), .number("REQUESTS/S"), .number("LIMIT"),
-            .number("BYTES/S"), .number("LIMIT"), .number("REFUSED/S"),
-        ])
-        for quota in quotas {
-            table.add([
+        let columns: [TextTable.Column] = [
+            "KIND", "NAME", .number("REQUESTS/S"), .number("LIMIT"), .number("BYTES/S"),
+            .number("LIMIT"), .number("REFUSED/S"),
+        ]
+        let table = palette.table(quotas, columns) { quota in
+            [
                 quota.kind, quota.name,
                 Quantity.grouped(quota.requests),
                 quota.requestsLimit.value.map(Quantity.grouped) ?? "none",
                 Quantity.bytes(quota.bytes),
                 quota.bytesLimit.value.map { Quantity.bytes($0) } ?? "none",
                 Quantity.grouped(quota.refused),
-            ])
+            ]
         }
-        return table.lines(palette)
+        return table
             + quotas.filter { !$0.exists }.map {
                 palette.warning(
                     "there is no \($0.kind) \($0.name): "

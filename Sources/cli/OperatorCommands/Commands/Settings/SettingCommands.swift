@@ -12,7 +12,7 @@ enum SettingCommands {
             path: ["config", "list"],
             summary: "list runtime settings; * marks non-default values",
             examples: ["config list --dir /tmp/rk", "config list --dir /tmp/rk -o json"],
-            run: listSettings),
+            run: Command.showing(API.ListSettings()) { SettingReport.lines($0.settings, $1) }),
         Command(
             path: ["config", "get"], summary: "print the value of a setting",
             positionals: [Positional(name: "NAME", kind: .setting)],
@@ -26,18 +26,11 @@ enum SettingCommands {
             examples: ["config set repair propose --dir /tmp/rk"], run: setSetting),
     ]
 
-    private static func listSettings(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try invocation.output.show(API.ListSettings(), from: Cluster(invocation)) {
-            SettingReport.lines($0.settings, $1)
-        }
-    }
-
     private static func getSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
         let (setting, text) = try find(name, Cluster(invocation))
-        invocation.output.print(
+        return invocation.output.print(
             setting.json, line: text.shown(setting.value, isDefault: setting.isDefault))
-        return .ok
     }
 
     private static func setSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -51,8 +44,7 @@ enum SettingCommands {
         let setting = try find(name, cluster).setting
         let change = text.change(
             from: (before.value, before.isDefault), to: (setting.value, setting.isDefault))
-        invocation.output.print(setting.json, line: "\(name) = \(change)")
-        return .ok
+        return invocation.output.print(setting.json, line: "\(name) = \(change)")
     }
 
     private static func find(_ name: String, _ cluster: Cluster) throws(Failure) -> (
@@ -73,20 +65,15 @@ enum SettingCommands {
 
 enum SettingReport {
     static func lines(_ settings: [SettingView], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("SETTING"), .text("VALUE"), .text("DEFAULT"), .text("MEANING"),
-        ])
         let names = settings.map(\.name)
-        for setting in settings {
+        return palette.table(settings, ["SETTING", "VALUE", "DEFAULT", "MEANING"]) { setting in
             let text = RuntimeSettingText(name: setting.name, listed: names)
             let isDefault = setting.isDefault
             let value = text.shown(setting.value, isDefault: isDefault)
-            table.add(
-                [
-                    setting.name, isDefault ? value : palette.warning(value + " *"),
-                    text.shown(setting.default, isDefault: true), setting.description,
-                ])
+            return [
+                setting.name, isDefault ? value : palette.warning(value + " *"),
+                text.shown(setting.default, isDefault: true), setting.description,
+            ]
         }
-        return table.lines(palette)
     }
 }

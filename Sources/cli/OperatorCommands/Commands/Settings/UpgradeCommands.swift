@@ -18,8 +18,8 @@ enum UpgradeCommands {
                 """,
             examples: ["upgrade status --dir /tmp/rk", "upgrade status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                invocation.output.print(try upgradeStatus(Cluster(invocation)), UpgradeReport.lines)
-                return .ok
+                return invocation.output.print(
+                    try upgradeStatus(Cluster(invocation)), UpgradeReport.lines)
             }),
         Command(
             path: ["upgrade", "finalize"],
@@ -33,7 +33,7 @@ enum UpgradeCommands {
                     "without", "NAME,...",
                     "skip these stopped routers and empty or permanently lost nodes; they cannot rejoin with the old release"
                 ),
-                .toggle("yes", "do not ask for confirmation"),
+                .yes,
             ],
             examples: ["upgrade finalize --dir /tmp/rk", "upgrade finalize --yes --dir /tmp/rk"],
             run: finishUpgrade),
@@ -62,7 +62,7 @@ enum UpgradeCommands {
     /// An upgrade may bring several format versions, which are finalized in turn.
     private static func finishUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let names = (invocation.string("without") ?? "").split(separator: ",")
+        let names = invocation.list("without")
         var status = try upgradeStatus(cluster)
         var isFirst = true
         while let next = status.next.value,
@@ -74,20 +74,19 @@ enum UpgradeCommands {
                     word: "finish")
             }
             isFirst = false
-            try finish(cluster, API.FinishUpgrade(without: names.map(String.init)))
+            try finish(cluster, API.FinishUpgrade(without: names))
             status = try wait(cluster, "is not finalized yet") { $0.level >= next }
         }
-        invocation.output.print(status) { status, _ in [status.summary] }
-        return .ok
+        return invocation.output.print(status) { status, _ in [status.summary] }
     }
 
     private static func isSupportedByAll(
-        _ status: UpgradeView, _ level: UInt8, without names: [Substring]
+        _ status: UpgradeView, _ level: UInt8, without names: [String]
     )
         -> Bool
     {
         status.daemons.allSatisfy {
-            $0.highest.value ?? 0 >= level || names.contains($0.name[...])
+            $0.highest.value ?? 0 >= level || names.contains($0.name)
         }
     }
 
@@ -149,20 +148,17 @@ enum UpgradeReport {
     static func lines(_ status: UpgradeView, _ palette: Palette) -> [String] {
         let daemons = status.daemons
         let next = next(daemons, status.next.value ?? 0)
-        var table = TextTable([
-            .text("DAEMON"), .text("VERSION"), .text("FORMATS"), .text("STATE"),
-        ])
-        for daemon in daemons {
+        let table = palette.table(daemons, ["DAEMON", "VERSION", "FORMATS", "STATE"]) { daemon in
             let levels = [daemon.lowest, daemon.highest].compactMap(\.value)
             let obstacle = daemon.obstacle.value ?? (daemon.up ? nil : "down")
             let state = obstacle.map { palette.warning($0) } ?? "ready"
-            table.add([
+            return [
                 daemon.name, daemon.version.value ?? "unknown",
                 Set(levels).sorted().map { "\($0)" }.joined(separator: " to "),
                 state + (daemon.name == next?.name ? ", next" : ""),
-            ])
+            ]
         }
-        var lines = [status.summary] + table.lines(palette)
+        var lines = [status.summary] + table
         if let next {
             let unit =
                 switch next.kind {

@@ -10,7 +10,7 @@ enum ControllerOutage {
 
     /// Asks all controllers at once. Nil if `failure` has another cause, or one of them is active after all.
     static func diagnose(_ failure: Failure, in cluster: Cluster) -> DoctorView? {
-        guard failure.isOfNoController else { return nil }
+        guard failure.isTransient else { return nil }
         var names = cluster.controllerNames
         var addresses = cluster.controllers.addresses
         var responses = probe(addresses, cluster)
@@ -31,7 +31,7 @@ enum ControllerOutage {
             },
             standing: responses.compactMap { $0?.name })
         var view = DoctorView(
-            verdict: "uncontrolled",
+            verdict: ClusterVerdict.uncontrolled.rawValue,
             findings: [
                 DoctorView.Finding(
                     code: finding.code.rawValue, severity: finding.severity.name,

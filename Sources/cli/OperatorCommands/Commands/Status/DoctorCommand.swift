@@ -15,7 +15,7 @@ enum DoctorCommand {
         do throws(Failure) {
             let result = try cluster.call(API.Doctor())
             invocation.output.print(result, OperationReport.findings)
-            return result.verdict == "healthy" ? .ok : .unhealthy
+            return result.knownVerdict == .healthy ? .ok : .unhealthy
         } catch {
             if let outage = ControllerOutage.diagnose(error, in: cluster) {
                 invocation.output.print(local: outage, OperationReport.findings)

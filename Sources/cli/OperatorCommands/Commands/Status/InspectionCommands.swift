@@ -41,12 +41,11 @@ enum InspectionCommands {
         let json = JSONValue.object(status.json.fields.filter { keys.contains($0.key) })
         invocation.output.print(json) { palette in [StatusReport(status.body).verdictLine(palette)]
         }
-        return status.verdict == "healthy" ? .ok : .unhealthy
+        return status.knownVerdict == .healthy ? .ok : .unhealthy
     }
 
     private static func describeNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let details = try NodeDetails(invocation.positionals[0], in: Cluster(invocation))
-        invocation.output.print(details.json) { palette in details.lines(palette) }
-        return .ok
+        return invocation.output.print(details.json) { palette in details.lines(palette) }
     }
 }

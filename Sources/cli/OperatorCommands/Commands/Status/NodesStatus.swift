@@ -20,7 +20,7 @@ struct NodesStatus {
     }
 
     func reply() throws(Failure) -> APIReply<StatusView> {
-        try failing { () throws(ClientError) in try APIReply(json) }
+        try failing(APIReply(json))
     }
 
     private var json: JSONValue {
@@ -34,12 +34,12 @@ struct NodesStatus {
         }
         return [
             "health": .string(HealthState.unknown.name),
-            "verdict": .string(verdict), "findings": .array(findings.map { .string($0) }),
+            "verdict": .string(verdict), "findings": .texts(findings),
             "cluster": .string(hex(newest.cluster)),
             "revision": .unsigned(newest.mapRevision.rawValue),
             "controllers": [], "routers": [],
             "nodes": .array(nodes.map(describe)), "groups": .array(groups),
-            "tables": .integer(Int64(newest.tables.count)),
+            "tables": .count(newest.tables.count),
         ]
     }
 
@@ -58,7 +58,7 @@ struct NodesStatus {
         let inventory = inventory(of: node.id)
         let state = inventory == nil ? "unreachable" : node.isSpare ? "spare" : "up"
         return [
-            "name": .string(node.name), "id": .integer(Int64(node.id.rawValue)),
+            "name": .string(node.name), "id": .count(node.id.rawValue),
             "state": .string(state), "zone": .string(node.zone),
             "rpc": .string(node.rpcAddress), "admin": .string(node.adminAddress),
             "replicas": Self.count(inventory?.replicas.count),
@@ -67,7 +67,7 @@ struct NodesStatus {
     }
 
     private static func count(_ count: Int?) -> JSONValue {
-        count.map { .integer(Int64($0)) } ?? .null
+        count.map { .count($0) } ?? .null
     }
 
     /// Every group of which a replica answered, as its leader has it, or else the replica that has
@@ -90,12 +90,12 @@ struct NodesStatus {
                 let name = nodes.first { $0.id == voter.node }?.name
                 return [
                     "node": .string(name ?? "node \(voter.node)"),
-                    "replica": .integer(Int64(voter.replica.rawValue)),
+                    "replica": .count(voter.replica.rawValue),
                     "state": present ? "active" : "unreachable",
                 ]
             }
             return [
-                "id": .integer(Int64(group.rawValue)), "engine": .string("\(view.engine)"),
+                "id": .count(group.rawValue), "engine": .string("\(view.engine)"),
                 "state": leader == nil ? "unavailable" : "active",
                 "term": .unsigned(view.term.rawValue),
                 "leader": leader.map { .string($0.node.name) } ?? .null,
@@ -108,14 +108,14 @@ struct NodesStatus {
         _ group: GroupID, _ members: [(node: Node, holding: ReplicaInventory)]
     ) -> JSONValue {
         [
-            "id": .integer(Int64(group.rawValue)),
+            "id": .count(group.rawValue),
             "engine": .string("\(members[0].holding.engine)"),
             "state": "active", "term": 0, "leader": .null, "leaderless": true,
             "replicas": .array(
                 members.map { node, inventory in
                     [
                         "node": .string(node.name),
-                        "replica": .integer(Int64(inventory.replica.rawValue)), "role": "owner",
+                        "replica": .count(inventory.replica.rawValue), "role": "owner",
                         "state": "active",
                     ]
                 }),

@@ -31,14 +31,16 @@ enum StatusCommands {
                 STATE: ill means degraded by a slow disk or event loop; suspect and down mean
                 that heartbeats are missing. HEARTBEAT is the age of the last heartbeat.
                 """,
-            examples: ["node list --dir /tmp/rk", "node list --dir /tmp/rk -o json"], run: nodes),
+            examples: ["node list --dir /tmp/rk", "node list --dir /tmp/rk -o json"],
+            run: Command.showing(API.ListNodes()) { StatusReport.nodes($0.nodes, $1) }),
         Command(
             path: ["group", "list"],
             summary: "list replication groups with their leaders and replicas",
             details: """
                 "N behind" is a replica's replication lag, in log entries.
                 """,
-            examples: ["group list --dir /tmp/rk"], run: groups),
+            examples: ["group list --dir /tmp/rk"],
+            run: Command.showing(API.ListGroups()) { StatusReport.groups($0.groups, $1) }),
         Command(
             path: ["shard", "list"], summary: "list shards with their key ranges and groups",
             details: """
@@ -50,26 +52,21 @@ enum StatusCommands {
 
     private static func status(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let status = try fetchStatus(invocation)
-        if invocation.wantsJSON {
-            Terminal.data(status.json.encoded(pretty: true))
-        } else {
-            let palette = Palette(invocation)
-            let report = StatusReport(status.body)
-            Terminal.data(report.verdictLine(palette))
-            for notice in report.notices where notice != status.summary {
-                Terminal.data("notice: " + notice)
-            }
+        invocation.output.print(status) { status, palette in
+            let report = StatusReport(status)
+            var lines = [report.verdictLine(palette)]
+            lines += status.notices.filter { $0 != status.summary }.map { "notice: " + $0 }
             if let upgrade = status.upgrade.value {
-                Terminal.data("upgrade: \(upgrade); see: kvctl upgrade status")
+                lines.append("upgrade: \(upgrade); see: kvctl upgrade status")
             }
-            for section in [
-                report.controllers(palette), report.routers(palette), report.nodes(palette),
-                report.groups(palette),
-            ] where section.count > 1 {
-                Terminal.data("\n" + section.joined(separator: "\n"))
-            }
+            let sections = [
+                StatusReport.controllers(status.controllers, palette), report.routers(palette),
+                StatusReport.nodes(status.nodes, palette),
+                StatusReport.groups(status.groups, palette),
+            ]
+            return lines + sections.filter { $0.count > 1 }.flatMap { [""] + $0 }
         }
-        return status.verdict == "healthy" ? .ok : .unhealthy
+        return status.knownVerdict == .healthy ? .ok : .unhealthy
     }
 
     /// The controller's answer; while none acts, what the nodes say.
@@ -81,7 +78,7 @@ enum StatusCommands {
         do throws(Failure) {
             return try cluster.call(API.Status())
         } catch {
-            guard error.isOfNoController else { throw error }
+            guard error.isTransient else { throw error }
             guard !cluster.knownNodes.isEmpty else {
                 throw Failure(
                     error.code, error.message + "\nto ask the nodes: kvctl status --nodes HOST:PORT"
@@ -119,18 +116,6 @@ enum StatusCommands {
             throw Failure(.unreachable, "no node responds: \(reasons)")
         }
         return try nodes.reply()
-    }
-
-    private static func nodes(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try invocation.output.show(API.ListNodes(), from: Cluster(invocation)) {
-            StatusReport.nodes($0.nodes, $1)
-        }
-    }
-
-    private static func groups(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try invocation.output.show(API.ListGroups(), from: Cluster(invocation)) {
-            StatusReport.groups($0.groups, $1)
-        }
     }
 
     private static func shards(_ invocation: Invocation) throws(Failure) -> ExitCode {

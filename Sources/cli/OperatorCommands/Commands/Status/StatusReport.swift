@@ -13,7 +13,7 @@ struct StatusReport {
     /// `degraded: group 2 has no leader; node-3 is down`.
     func verdictLine(_ palette: Palette) -> String {
         // Says more than "unknown": the nodes were asked, and they have no controller.
-        let health = status.verdict == "uncontrolled" ? nil : status.health
+        let health = status.knownVerdict == .uncontrolled ? nil : status.health
         return Self.state(health, verdict: status.verdict, isWhole: status.isWhole, palette) + ": "
             + facts
     }
@@ -24,7 +24,8 @@ struct StatusReport {
     {
         if let health { return palette.state(health.replacing("_", with: " ")) }
         return palette.state(verdict)
-            + (verdict == "healthy" && isWhole == false ? ", with reduced redundancy" : "")
+            + (ClusterVerdict(rawValue: verdict) == .healthy && isWhole == false
+                ? ", with reduced redundancy" : "")
     }
 
     /// A failed rack causes thousands of findings.
@@ -44,9 +45,6 @@ struct StatusReport {
                 ? "; and \(facts.count - Self.factsMax) more: kvctl doctor" : "")
     }
 
-    /// What leaves the verdict as it is.
-    var notices: [String] { status.notices }
-
     /// `4 nodes (1 spare), 2 groups, 3 tables`.
     var summary: String {
         let nodes = status.nodes
@@ -57,59 +55,48 @@ struct StatusReport {
             + Quantity.of(status.tables, "table")
     }
 
-    func controllers(_ palette: Palette) -> [String] {
-        Self.controllers(status.controllers, palette)
-    }
-
     static func controllers(_ controllers: [ControllerView], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("CONTROLLER"), .text("ROLE"), .text("ACTIVE"), .number("TERM"),
-            .text("REACHABLE"), .number("LAG"), .text("STATE"), .text("RPC"), .text("ADMIN"),
-        ])
-        for controller in controllers {
+        let columns: [TextTable.Column] = [
+            "CONTROLLER", "ROLE", "ACTIVE", .number("TERM"), "REACHABLE", .number("LAG"), "STATE",
+            "RPC", "ADMIN",
+        ]
+        return palette.table(controllers, columns) { controller in
             let isReachable = controller.reachable
             let term = controller.term
-            table.add(
-                [
-                    controller.name, controller.role, controller.acting ? "yes" : "no",
-                    term > 0 ? "\(term)" : "-", isReachable ? "yes" : palette.bad("no"),
-                    Quantity.count(controller.lag), palette.state(controller.state),
-                    controller.rpc, controller.admin,
-                ])
+            return [
+                controller.name, controller.role, controller.acting ? "yes" : "no",
+                term > 0 ? "\(term)" : "-", isReachable ? "yes" : palette.bad("no"),
+                Quantity.count(controller.lag), palette.state(controller.state),
+                controller.rpc, controller.admin,
+            ]
         }
-        return table.lines(palette)
     }
 
     func routers(_ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("ROUTER"), .text("REDIS PROTOCOL"), .text("ADMIN"), .text("STATE"),
-            .text("SINCE"), .text("VERSION"),
-        ])
+        let columns: [TextTable.Column] = [
+            "ROUTER", "REDIS PROTOCOL", "ADMIN", "STATE", "SINCE", "VERSION",
+        ]
         guard let members = status.routerMembers else {
-            for router in status.routers {
-                table.add([router.name, router.resp, router.admin, palette.state("up"), "-", "-"])
+            return palette.table(status.routers, columns) {
+                [$0.name, $0.resp, $0.admin, palette.state("up"), "-", "-"]
             }
-            return table.lines(palette)
         }
-        for router in members {
-            table.add([
+        return palette.table(members, columns) { router in
+            [
                 router.name, router.resp, router.admin, palette.state(router.state),
                 OperationReport.time(router.since), router.version.isEmpty ? "-" : router.version,
-            ])
+            ]
         }
-        return table.lines(palette)
     }
-
-    func nodes(_ palette: Palette) -> [String] { Self.nodes(status.nodes, palette) }
 
     static func nodes(_ nodes: [NodeView], _ palette: Palette) -> [String] {
         // Weights are shown where there are any to compare.
         let hasWeights = Set(nodes.map(\.weight)).count > 1
         var table = TextTable(
-            [.text("NODE"), .number("ID"), .text("STATE"), .text("ZONE")]
+            ["NODE", .number("ID"), "STATE", "ZONE"]
                 + (hasWeights ? [.number("WEIGHT")] : []) + [
                     .number("REPLICAS"), .number("LEADERS"), .number("HEARTBEAT"),
-                    .number("DATA"), .number("DISK FREE"), .text("RPC"), .text("ADMIN"),
+                    .number("DATA"), .number("DISK FREE"), "RPC", "ADMIN",
                 ])
         let nodes = nodes.sorted {
             // node-2 before node-10.
@@ -141,12 +128,10 @@ struct StatusReport {
         return table.lines(palette)
     }
 
-    func groups(_ palette: Palette) -> [String] { Self.groups(status.groups, palette) }
-
     static func groups(_ groups: [GroupView], _ palette: Palette) -> [String] {
         var table = TextTable([
-            .number("GROUP"), .text("ENGINE"), .text("STATE"), .number("TERM"),
-            .number("READS/S"), .number("WRITES/S"), .text("LEADER"), .text("REPLICAS"),
+            .number("GROUP"), "ENGINE", "STATE", .number("TERM"),
+            .number("READS/S"), .number("WRITES/S"), "LEADER", "REPLICAS",
         ])
         func isMember(_ replica: ReplicaView) -> Bool {
             !["learner", "substitute"].contains(replica.role)
@@ -178,44 +163,39 @@ struct StatusReport {
     }
 
     static func shards(_ shards: [ShardView], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .number("SHARD"), .text("TABLE"), .key("FROM"), .key("TO"), .number("GROUP"),
-            .text("STATE"), .number("EPOCH"), .number("RECORDS"), .number("SIZE"),
-            .number("READS/S"), .number("WRITES/S"),
-        ])
-        for shard in shards {
+        let columns: [TextTable.Column] = [
+            .number("SHARD"), "TABLE", .key("FROM"), .key("TO"), .number("GROUP"), "STATE",
+            .number("EPOCH"), .number("RECORDS"), .number("SIZE"), .number("READS/S"),
+            .number("WRITES/S"),
+        ]
+        return palette.table(shards, columns) { shard in
             let start = shard.start
-            table.add(
-                [
-                    "\(shard.id)", shard.table, start.isEmpty ? "(first)" : start,
-                    shard.end.value ?? "(last)", "\(shard.group)",
-                    palette.state(shard.state), "\(shard.epoch)",
-                    Quantity.count(shard.records.value), Quantity.bytes(shard.bytes.value),
-                    Quantity.count(shard.reads), Quantity.count(shard.writes),
-                ])
+            return [
+                "\(shard.id)", shard.table, start.isEmpty ? "(first)" : start,
+                shard.end.value ?? "(last)", "\(shard.group)",
+                palette.state(shard.state), "\(shard.epoch)",
+                Quantity.count(shard.records.value), Quantity.bytes(shard.bytes.value),
+                Quantity.count(shard.reads), Quantity.count(shard.writes),
+            ]
         }
-        return table.lines(palette)
     }
 
     static func tables(_ tables: [TableView], _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("TABLE"), .text("PARTITION"), .text("ENGINE"), .number("REPLICAS"),
-            .number("SHARDS"), .text("GROUPS"), .number("RECORDS"), .number("SIZE"),
-            .number("OPS/S"), .text("STATE"),
-        ])
-        for entry in tables {
+        let columns: [TextTable.Column] = [
+            "TABLE", "PARTITION", "ENGINE", .number("REPLICAS"), .number("SHARDS"), "GROUPS",
+            .number("RECORDS"), .number("SIZE"), .number("OPS/S"), "STATE",
+        ]
+        return palette.table(tables, columns) { entry in
             let ranges = entry.virtualRanges.map { " \($0)" } ?? ""
-            table.add(
-                [
-                    entry.name, entry.partitioning + ranges, entry.engine,
-                    "\(entry.replicas)" + acks(of: entry) + terms(of: entry),
-                    "\(entry.shards.count)",
-                    entry.groups.map(\.description).joined(separator: ","),
-                    Quantity.count(entry.records), Quantity.bytes(entry.bytes),
-                    LoadReport.operations(entry.reads, entry.writes), entry.state,
-                ])
+            return [
+                entry.name, entry.partitioning + ranges, entry.engine,
+                "\(entry.replicas)" + acks(of: entry) + terms(of: entry),
+                "\(entry.shards.count)",
+                entry.groups.map(\.description).joined(separator: ","),
+                Quantity.count(entry.records), Quantity.bytes(entry.bytes),
+                LoadReport.operations(entry.reads, entry.writes), entry.state,
+            ]
         }
-        return table.lines(palette)
     }
 
     /// Empty for the default, `majority`.

@@ -33,21 +33,16 @@ enum WaitCommand {
         let deadline = Deadline(seconds: limit)
         let signals = SignalWatch()
         defer { ProgressLine.clear() }
-        while true {
-            let obstacle = try obstacle(to: condition, cluster)
-            guard let obstacle else { break }
+        while let obstacle = try obstacle(to: condition, cluster) {
             ProgressLine.show("waiting: \(obstacle)")
             guard !deadline.hasPassed else {
                 throw Failure(
                     .timeout, "not \(condition.rawValue) after \(Int(limit)) s: \(obstacle)")
             }
-            guard !signals.waitForStop(milliseconds: intervalMilliseconds) else {
-                throw Failure(.interrupted, "stopped waiting: \(obstacle)")
-            }
+            try signals.check(after: intervalMilliseconds, "stopped waiting: \(obstacle)")
         }
-        invocation.output.print(
+        return invocation.output.print(
             JSONValue.object([condition.rawValue: true]), line: condition.rawValue)
-        return .ok
     }
 
     /// Why the condition is not met; nil if it is. Throws only errors that waiting cannot resolve.
@@ -59,18 +54,18 @@ enum WaitCommand {
             case .healthy:
                 let status = try cluster.call(API.Status()).body
                 let report = StatusReport(status)
-                guard status.verdict == "healthy" else { return report.facts }
+                guard status.knownVerdict == .healthy else { return report.facts }
                 return status.isWhole != false
-                    ? nil : report.notices.joined(separator: "; ")
+                    ? nil : status.notices.joined(separator: "; ")
             case .idle:
                 let open = try cluster.call(API.ListOperations()).operations.filter {
-                    !$0.finished && $0.step != "proposed"
+                    !$0.finished && $0.knownStep != .proposed
                 }
                 return open.isEmpty
                     ? nil : Quantity.of(open.count, "operation") + " under way"
             }
         } catch {
-            guard [.unreachable, .unhealthy, .timeout].contains(error.code) else { throw error }
+            guard error.isTransient else { throw error }
             return error.message
         }
     }

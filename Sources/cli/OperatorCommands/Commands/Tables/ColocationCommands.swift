@@ -13,12 +13,22 @@ enum ColocationCommands {
                 shared a transaction are kept together without this command.
                 """,
             positionals: [Positional(name: "TABLE", kind: .table, isRepeated: true)],
-            examples: ["table colocate stocks --dir /tmp/rk"], run: colocateTables),
+            examples: ["table colocate stocks --dir /tmp/rk"],
+            run: { (invocation) throws(Failure) in
+                try invocation.change(
+                    API.ColocateTables(names: invocation.positionals),
+                    "colocated; kvctl table describe shows when all shards are in one group")
+            }),
         Command(
             path: ["table", "release"], summary: "let the rules spread colocated tables again",
             details: "The next transaction over several of its records colocates a table again.",
             positionals: [Positional(name: "TABLE", kind: .table, isRepeated: true)],
-            examples: ["table release stocks --dir /tmp/rk"], run: releaseTables),
+            examples: ["table release stocks --dir /tmp/rk"],
+            run: { (invocation) throws(Failure) in
+                try invocation.change(
+                    API.ReleaseTables(names: invocation.positionals),
+                    "released: the rules may split and move the shards again")
+            }),
         Command(
             path: ["table", "set"], summary: "change an option of a table",
             details: """
@@ -35,25 +45,13 @@ enum ColocationCommands {
             examples: ["table set stocks --transactions shard --dir /tmp/rk"], run: setTable),
     ]
 
-    private static func colocateTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try Cluster(invocation).call(API.ColocateTables(names: invocation.positionals))
-        return invocation.output.acknowledge(
-            "colocated; kvctl table describe shows when all shards are in one group")
-    }
-
-    private static func releaseTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try Cluster(invocation).call(API.ReleaseTables(names: invocation.positionals))
-        return invocation.output.acknowledge(
-            "released: the rules may split and move the shards again")
-    }
-
     private static func setTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard let scope = invocation.string("transactions") else {
             throw invocation.usage("give the option to change: --transactions block or shard")
         }
         let name = invocation.positionals[0]
-        try Cluster(invocation).call(API.SetTable(name: name, transactions: scope))
-        return invocation.output.acknowledge(
+        return try invocation.change(
+            API.SetTable(name: name, transactions: scope),
             "transactions on table '\(name)' are atomic per \(scope)")
     }
 }

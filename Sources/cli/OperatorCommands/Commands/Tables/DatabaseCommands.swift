@@ -40,10 +40,9 @@ enum DatabaseCommands {
 
     private static func listDatabases(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let databases = try DatabaseView.all(in: Cluster(invocation))
-        invocation.output.print(["databases": JSONValue(encoding: databases)]) {
+        return invocation.output.print(["databases": JSONValue(encoding: databases)]) {
             DatabaseView.lines(databases, $0)
         }
-        return .ok
     }
 
     private static func createDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -64,10 +63,9 @@ enum DatabaseCommands {
                     + "kvctl database drop \(database)")
         }
         let created = DatabaseView(database, try cluster.call(request).table)
-        invocation.output.print(["database": JSONValue(encoding: created)]) {
+        return invocation.output.print(["database": JSONValue(encoding: created)]) {
             DatabaseView.lines([created], $0)
         }
-        return .ok
     }
 
     private static func dropDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -94,19 +92,18 @@ private struct DatabaseView: Encodable {
     }
 
     static func lines(_ databases: [DatabaseView], _ palette: Palette) -> [String] {
-        var text = TextTable([
-            .number("DATABASE"), .text("TABLE"), .text("SHARDED"), .number("SHARDS"),
-            .text("GROUPS"), .number("KEYS"), .number("SIZE"), .number("OPS/S"), .text("STATE"),
-        ])
-        for database in databases {
+        let columns: [TextTable.Column] = [
+            .number("DATABASE"), "TABLE", "SHARDED", .number("SHARDS"), "GROUPS", .number("KEYS"),
+            .number("SIZE"), .number("OPS/S"), "STATE",
+        ]
+        return palette.table(databases, columns) { database in
             let table = database.table
-            text.add([
+            return [
                 "\(database.number)", table.name, database.sharded ? "yes" : "no",
                 "\(table.shards.count)", table.groups.map(\.description).joined(separator: ","),
                 Quantity.count(table.records), Quantity.bytes(table.bytes),
                 LoadReport.operations(table.reads, table.writes), table.state,
-            ])
+            ]
         }
-        return text.lines(palette)
     }
 }

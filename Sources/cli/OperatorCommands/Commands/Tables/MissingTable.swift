@@ -15,9 +15,7 @@ struct MissingTable {
     /// Nil if records can be stored under the name.
     init?(_ name: String, at router: RouterConnection, deadline: Deadline) throws(Failure) {
         func query(_ words: String...) throws(Failure) -> RESPReply {
-            try failing { () throws(ClientError) in
-                try router.call(words.map { Bytes($0.utf8) }, deadline: deadline)
-            }
+            try failing(router.call(words.map { Bytes($0.utf8) }, deadline: deadline))
         }
         self.name = name
         guard DatabaseID(tableName: name) == nil else {

@@ -131,9 +131,7 @@ enum RecordCommands {
         guard case .bulk(let sequencer) = reply else { throw unexpected(reply) }
         if let missing { Terminal.say(missing.creation) }
         let text = String(decoding: sequencer, as: UTF8.self)
-        let json: JSONValue = ["sequencer": .string(text)]
-        invocation.output.print(json, line: text)
-        return .ok
+        return invocation.output.print(["sequencer": .string(text)], line: text)
     }
 
     private static func delete(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -145,18 +143,16 @@ enum RecordCommands {
         if count == 0, let report = connection.missing(words[0]) { invocation.warn(report) }
         let json: JSONValue = ["deleted": .bool(count > 0)]
         let text = count > 0 ? "deleted" : "there was no record"
-        invocation.output.print(json, line: text)
-        return .ok
+        return invocation.output.print(json, line: text)
     }
 
     /// The arguments of a write that the flags ask for.
     private static func conditions(_ invocation: Invocation) throws(Failure) -> [Bytes] {
         var command: [Bytes] = []
         if let condition = invocation.string("if") {
-            guard condition == "0" || Sequencer(condition) != nil else {
-                throw invocation.usage(
-                    "--if takes a sequencer (the record version shown by get -o json), or 0")
-            }
+            try invocation.require(
+                condition == "0" || Sequencer(condition) != nil,
+                "--if takes a sequencer (the record version shown by get -o json), or 0")
             let sequencer = condition == "0" ? Sequencer.zero.description : condition
             command += [bytes("IF"), bytes(sequencer)]
         }
@@ -177,29 +173,19 @@ enum RecordCommands {
         let table = limit > Limits.listPageDefault ? try? connection.tableID(name) : nil
         var cursor: Bytes?
         repeat {
-            var command = ["KV.LIST", name].map(bytes)
-            if let from = invocation.string("from") { command += [bytes("FROM"), bytes(from)] }
-            if let to = invocation.string("to") { command += [bytes("TO"), bytes(to)] }
-            let page = min(limit - printer.count, Limits.listPageDefault)
-            command += [bytes("LIMIT"), bytes(String(page))]
-            if let cursor { command += [bytes("CURSOR"), cursor] }
+            let command = RecordPage.command(
+                table: bytes(name), from: invocation.string("from"), to: invocation.string("to"),
+                limit: min(limit - printer.count, Limits.listPageDefault), cursor: cursor)
             let reply = try connection.call(command)
             if let table, try connection.tableID(name) != table {
                 throw Failure(
                     .refused, "table '\(name)' was dropped or replaced: the listing is incomplete")
             }
-            // The cursor, then key, value and sequencer of each record.
-            guard let parts = reply.elements, parts.count == 2, let fields = parts[1].elements,
-                fields.count % 3 == 0
-            else { throw unexpected(reply) }
-            for start in stride(from: 0, to: fields.count, by: 3) {
-                guard case .bulk(let key) = fields[start], case .bulk(let value) = fields[start + 1]
-                else { throw unexpected(reply) }
-                printer.add(
-                    record(key: key, value: value, sequencer: fields[start + 2].text ?? ""))
+            guard let page = RecordPage(reply) else { throw unexpected(reply) }
+            for (key, value, sequencer) in page.records {
+                printer.add(record(key: key, value: value, sequencer: sequencer.text ?? ""))
             }
-            cursor = nil
-            if case .bulk(let next) = parts[0] { cursor = next }
+            cursor = page.cursor
         } while cursor != nil && printer.count < limit
         printer.finish(hasMore: cursor != nil)
         if printer.count == 0, let report = connection.missing(name) { invocation.warn(report) }
@@ -271,8 +257,6 @@ private struct RecordConnection {
 private struct RecordPrinter {
     let isJSON: Bool
     private(set) var count = 0
-
-    init(isJSON: Bool) { self.isJSON = isJSON }
 
     mutating func add(_ record: JSONValue) {
         if isJSON {

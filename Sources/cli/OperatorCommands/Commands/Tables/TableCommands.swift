@@ -57,7 +57,7 @@ enum TableCommands {
             run: createTable),
         Command(
             path: ["table", "list"], summary: "list tables", examples: ["table list --dir /tmp/rk"],
-            run: listTables),
+            run: Command.showing(API.ListTables()) { StatusReport.tables($0.tables, $1) }),
         Command(
             path: ["table", "describe"], summary: "show a table and its shards",
             positionals: [Positional(name: "NAME", kind: .table)],
@@ -106,9 +106,7 @@ enum TableCommands {
                 "--vranges is for --partition hash; --split divides a range table")
         }
         let quorumFlags = ["conflicts", "read", "sloppy", "weak", "write"]
-        if !isQuorum, let flag = quorumFlags.first(where: invocation.has) {
-            throw invocation.usage("--\(flag) requires --consistency quorum")
-        }
+        if !isQuorum { try invocation.reject(quorumFlags, "requires --consistency quorum") }
         let acks = invocation.string("acks")
         let request = API.CreateTable(
             name: name, partitioning: isHash ? "HASH" : "RANGE", virtualRanges: ranges,
@@ -137,14 +135,7 @@ enum TableCommands {
                     : "the controller runs an earlier version and created '\(name)' as a "
                         + "leader-based table: drop it, and upgrade the controllers first")
         }
-        invocation.output.print(result) { StatusReport.tables([$0.table], $1) }
-        return .ok
-    }
-
-    private static func listTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try invocation.output.show(API.ListTables(), from: Cluster(invocation)) {
-            StatusReport.tables($0.tables, $1)
-        }
+        return invocation.output.print(result) { StatusReport.tables([$0.table], $1) }
     }
 
     private static func describeTable(_ invocation: Invocation) throws(Failure) -> ExitCode {

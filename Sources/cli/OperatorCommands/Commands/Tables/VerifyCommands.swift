@@ -64,16 +64,15 @@ enum VerifyCommands {
             (cursor, count) = (next, total)
         } while cursor != "0"
         let json: JSONValue = ["elements": .integer(count)]
-        invocation.output.print(
+        return invocation.output.print(
             json, line: "copied \(Quantity.of(Int(count), "element")) of \(names[0]) to \(names[1])"
         )
-        return .ok
     }
 }
 
 extension OperationView {
     /// It did all its work, and failed only because of what it found. The table of such a restore is there.
-    var hasFoundDefects: Bool { step == "failed" && findings != nil }
+    var hasFoundDefects: Bool { knownStep == .failed && findings != nil }
 }
 
 enum DataFindingsReport {

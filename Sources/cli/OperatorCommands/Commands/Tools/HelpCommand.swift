@@ -19,18 +19,14 @@ enum HelpCommand {
             let (words, all) = (invocation.positionals, CommandCatalog.all)
             let found = all.filter { $0.path.starts(with: words) }
             guard !found.isEmpty else { throw CommandHints.unknown(words, among: all) }
-            if invocation.wantsJSON {
-                let json: JSONValue = [
-                    "commands": .array(found.map(\.json)),
-                    "flags": .array(Command.globalFlags.map(\.json)),
-                ]
-                Terminal.data(json.encoded(pretty: true))
-            } else if !words.isEmpty {
-                Terminal.data(HelpText.page(words))
-            } else {
-                Terminal.data(invocation.has("all") ? HelpText.fullList(all) : HelpText.overview)
+            let json: JSONValue = [
+                "commands": .array(found.map(\.json)),
+                "flags": .array(Command.globalFlags.map(\.json)),
+            ]
+            return invocation.output.print(json) { _ in
+                guard words.isEmpty else { return [HelpText.page(words)] }
+                return [invocation.has("all") ? HelpText.fullList(all) : HelpText.overview]
             }
-            return .ok
         })
 }
 
@@ -39,7 +35,7 @@ extension Command {
         let otherNames = aliases + Spellings.formerSpellings(of: currentName).filter { $0 != name }
         return [
             "name": .string(name), "summary": .string(summary),
-            "aliases": .array(otherNames.map { .string($0) }),
+            "aliases": .texts(otherNames),
             "replacedBy": replacedBy == nil ? .null : .string(currentWords.joined(separator: " ")),
             "arguments": .array(
                 positionals.map { argument in
@@ -49,7 +45,7 @@ extension Command {
                         "isRepeated": .bool(argument.isRepeated),
                     ]
                 }),
-            "flags": .array(flags.map(\.json)), "examples": .array(examples.map { .string($0) }),
+            "flags": .array(flags.map(\.json)), "examples": .texts(examples),
         ]
     }
 }
@@ -58,9 +54,9 @@ extension Flag {
     fileprivate var json: JSONValue {
         [
             "name": .string(name), "short": short.map { .string(String($0)) } ?? .null,
-            "value": value.map { .string($0) } ?? .null,
-            "choices": .array(choices.map { .string($0) }), "summary": .string(help),
-            "replacedBy": replacedBy.map { .string($0) } ?? .null,
+            "value": .text(value),
+            "choices": .texts(choices), "summary": .string(help),
+            "replacedBy": .text(replacedBy),
         ]
     }
 }

@@ -38,19 +38,15 @@ enum ToolCommands {
         if invocation.has("all") {
             json["daemons"] = .array(
                 daemons.map {
-                    ["name": .string($0.name), "version": $0.version.map { .string($0) } ?? .null]
+                    ["name": .string($0.name), "version": .text($0.version)]
                 })
         }
-        if invocation.wantsJSON {
-            Terminal.data(JSONValue.object(json).encoded(pretty: true))
-            return .ok
+        return invocation.output.print(JSONValue.object(json)) { palette in
+            let table = palette.table(daemons, ["DAEMON", "VERSION"]) {
+                [$0.name, $0.version ?? "no answer"]
+            }
+            return ["kvctl \(BuildInfo.text)"] + (daemons.isEmpty ? [] : [""] + table)
         }
-        Terminal.data("kvctl \(BuildInfo.text)")
-        guard !daemons.isEmpty else { return .ok }
-        var table = TextTable([.text("DAEMON"), .text("VERSION")])
-        for daemon in daemons { table.add([daemon.name, daemon.version ?? "no answer"]) }
-        Terminal.data("\n" + table.lines(Palette(invocation)).joined(separator: "\n"))
-        return .ok
     }
 
     /// What each daemon of the cluster says of itself; nil for one that does not answer.

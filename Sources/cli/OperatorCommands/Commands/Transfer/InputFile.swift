@@ -28,7 +28,7 @@ final class InputFile {
     init(_ path: String) throws(Failure) {
         name = path == "-" ? "standard input" : path
         descriptor = path == "-" ? 0 : open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw Self.failure(path) }
+        guard descriptor >= 0 else { throw .system("cannot read \(path)") }
         var status = stat()
         let isFile = fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
         start = isFile ? lseek(descriptor, 0, SEEK_CUR) : 0
@@ -92,7 +92,7 @@ final class InputFile {
             if size == nil { try waitForInput() }
             let count = Glibc.read(descriptor, &bytes, bytes.count)
             if count < 0, errno == EINTR { continue }
-            guard count >= 0 else { throw Self.failure(name) }
+            guard count >= 0 else { throw .system("cannot read \(name)") }
             guard count > 0 else { return nil }
             bytesRead += count
             bytes.removeLast(bytes.count - count)
@@ -104,11 +104,7 @@ final class InputFile {
     private func waitForInput() throws(Failure) {
         var entry = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
         while poll(&entry, 1, 200) == 0 {
-            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            try signals.check()
         }
-    }
-
-    private static func failure(_ name: String) -> Failure {
-        Failure(.failure, "cannot read \(name): \(String(cString: strerror(errno)))")
     }
 }

@@ -13,9 +13,7 @@ final class OutputFile {
     static func target(of path: String) -> String? {
         var status = stat()
         guard stat(path, &status) == 0 else { return path }
-        guard status.st_mode & S_IFMT == S_IFREG, let real = realpath(path, nil) else { return nil }
-        defer { free(real) }
-        return String(cString: real)
+        return status.st_mode & S_IFMT == S_IFREG ? LocalFiles.realPath(path) : nil
     }
 
     /// Bytes in the file, those of an earlier run included.
@@ -74,7 +72,7 @@ final class OutputFile {
     func write(_ plain: Bytes) throws(Failure) -> Bool {
         guard let packer else { return try put(plain) }
         var packed: Bytes = []
-        try Self.packing { () throws(DatabaseError) in try packer.pack(plain, into: &packed) }
+        try Self.packing(packer.pack(plain, into: &packed))
         return try put(packed)
     }
 
@@ -106,11 +104,13 @@ final class OutputFile {
     private func endPacking() throws(Failure) {
         guard let packer else { return }
         var packed: Bytes = []
-        try Self.packing { () throws(DatabaseError) in try packer.end(into: &packed) }
+        try Self.packing(packer.end(into: &packed))
         _ = try put(packed)
     }
 
-    private static func packing(_ body: () throws(DatabaseError) -> Void) throws(Failure) {
+    private static func packing(_ body: @autoclosure () throws(DatabaseError) -> Void)
+        throws(Failure)
+    {
         do throws(DatabaseError) { try body() } catch { throw Failure(.failure, error.message) }
     }
 
@@ -135,6 +135,6 @@ final class OutputFile {
     }
 
     private static func failure(_ name: String) -> Failure {
-        Failure(.failure, "cannot write \(name): \(String(cString: strerror(errno)))")
+        .system("cannot write \(name)")
     }
 }

@@ -71,12 +71,10 @@ final class RouterSession {
             let now = Deadline.now()
             let since = failingSince ?? now
             failingSince = since
-            guard [.unreachable, .unhealthy, .timeout].contains(failure.code),
+            guard failure.isTransient,
                 Double(now - since) / 1e9 < Self.retrySecondsMax
             else { throw failure }
-            if signals.waitForStop(milliseconds: pause) {
-                throw Failure(.interrupted, "interrupted while retrying: \(failure.message)")
-            }
+            try signals.check(after: pause, "interrupted while retrying: \(failure.message)")
         }
     }
 
@@ -131,9 +129,7 @@ final class RouterSession {
     private func waitForQuota(_ refusal: ClientError) throws(Failure) {
         if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
         hasReportedQuota = true
-        if signals.waitForStop(milliseconds: Self.pauseMilliseconds) {
-            throw Failure(.interrupted, "interrupted while throttled by a quota")
-        }
+        try signals.check(after: Self.pauseMilliseconds, "interrupted while throttled by a quota")
     }
 }
 

@@ -1,17 +1,17 @@
 // Shows the progress of an import or export, and stops it after Ctrl-C.
 
+import KVBase
 import OperatorClient
 import Quantities
 
 struct TransferProgress {
-    /// The time between two messages, in nanoseconds. It is short on a terminal, where each replaces the last.
-    private static let interval: UInt64 = Terminal.errorIsTTY ? 200_000_000 : 30_000_000_000
 
     private let verb: String
     private let isShown: Bool
     private let signals = SignalWatch()
     private let began = Deadline.now()
-    private var shownAt = Deadline.now()
+    /// Messages are frequent on a terminal, where each replaces the last.
+    private var timer = IntervalTimer(Terminal.errorIsTTY ? .milliseconds(200) : .seconds(30))
 
     /// `verb` begins each message, such as `reads`.
     init(_ verb: String, isShown: Bool = true) {
@@ -25,10 +25,8 @@ struct TransferProgress {
             end()
             throw Failure(.interrupted, "stopped")
         }
-        let now = Deadline.now()
-        guard isShown, now - shownAt >= Self.interval else { return }
-        shownAt = now
-        let seconds = Double(now - began) / 1e9
+        guard isShown, timer.isDue() else { return }
+        let seconds = Double(Deadline.now() - began) / 1e9
         var line = "\(verb): \(Quantity.grouped(records)) records, \(Quantity.bytes(bytes))"
         line += ", \(Quantity.bytes(Int(Double(bytes) / seconds)))/s"
         if let part, part > 0, part <= 1 {
@@ -41,5 +39,20 @@ struct TransferProgress {
     /// Erases the last message from the terminal.
     func end() {
         if isShown { ProgressLine.clear() }
+    }
+}
+
+/// Limits periodic work in a loop, such as saving a checkpoint, to once per interval.
+struct IntervalTimer {
+    private let interval: Nanoseconds
+    private var last = Deadline.now()
+
+    init(_ interval: Nanoseconds) { self.interval = interval }
+
+    /// Returns whether the interval has passed, and if so starts the next one.
+    mutating func isDue(now: UInt64 = Deadline.now()) -> Bool {
+        guard now - last >= interval.count else { return false }
+        last = now
+        return true
     }
 }

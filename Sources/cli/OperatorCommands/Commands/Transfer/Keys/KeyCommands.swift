@@ -76,9 +76,9 @@ enum KeyCommands {
     private static func exportKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let pattern = try invocation.glob(invocation.positionals[0])
         let destination = ExportDestination(invocation.argument(1))
-        guard destination.kind.format ?? .jsonl == .jsonl else {
-            throw invocation.usage("keys are exported as JSON Lines: name the file NAME.jsonl")
-        }
+        try invocation.require(
+            destination.kind.format ?? .jsonl == .jsonl,
+            "keys are exported as JSON Lines: name the file NAME.jsonl")
         try destination.checkOverwrite(isAllowed: invocation.has("replace"))
         let source: any KeySource =
             invocation.hasRecoveryPoint

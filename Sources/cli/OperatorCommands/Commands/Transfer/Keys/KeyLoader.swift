@@ -333,7 +333,7 @@ final class KeyLoader {
         let signals = SignalWatch()
         var cursor: Bytes?
         repeat {
-            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            try signals.check()
             let names = try connection.list(table: key, cursor: &cursor).map(\.name)
                 .filter { $0 != KeyWrites.marker }
             try checkMarker(of: key)

@@ -48,7 +48,7 @@ final class FileKeys: KeySource {
             }
         }
         while let piece = try file.read() {
-            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            try signals.check()
             sum = SeededRandom.mix(sum &+ piece.withUnsafeBytes { stableHash($0) })
             reader.append(piece)
             try drain()

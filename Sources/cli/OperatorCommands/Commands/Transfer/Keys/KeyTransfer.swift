@@ -65,7 +65,7 @@ struct KeyTransfer {
         }
         report(
             pass, isNamed ? "\(Quantity.of(pass.keys, "key")), \(Quantity.bytes(file.bytes))" : nil,
-            ["bytes": .integer(Int64(file.bytes)), "missing": partial.json])
+            ["bytes": .count(file.bytes), "missing": partial.json])
         guard partial.count > 0 else { return pass.exitCode }
         Terminal.say(
             "the export is incomplete, because routers and nodes before release 0.5 lack XINFO STREAM"
@@ -166,8 +166,8 @@ struct KeyTransfer {
         }
         guard let summary else { return }
         var json = fields
-        json["keys"] = .integer(Int64(pass.keys))
-        json["omitted"] = .array(pass.omitted.map(JSONValue.string))
+        json["keys"] = .count(pass.keys)
+        json["omitted"] = .texts(pass.omitted)
         invocation.output.print(JSONValue.object(json), line: summary)
     }
 
@@ -175,7 +175,7 @@ struct KeyTransfer {
         [
             "created": counts.created, "replaced": counts.replaced, "kept": counts.kept,
             "expired": counts.expired, "expiredFields": counts.expiredFields,
-        ].mapValues { JSONValue.integer(Int64($0)) }
+        ].mapValues { JSONValue.count($0) }
     }
 
     static func text(_ counts: KeyLoader.Counts) -> String {

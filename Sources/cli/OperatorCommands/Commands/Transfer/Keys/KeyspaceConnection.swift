@@ -191,12 +191,11 @@ final class KeyspaceConnection: KeyServer {
 
     /// A page of fields, without their TTLs. The cursor is nil before the first page and after the last.
     func list(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
-        var command = redis("KV.LIST") + [table] + redis("LIMIT", "1000")
-        if let cursor { command += redis("CURSOR") + [cursor] }
-        guard let parts = try run([command], on: table)[0].elements, parts.count == 2,
-            let fields = parts[1].fields(stride: 3)
-        else { throw Failure(unexpectedReplyTo: "KV.LIST") }
-        cursor = parts[0].bytes
-        return fields
+        let command = RecordPage.command(table: table, limit: 1_000, cursor: cursor)
+        guard let page = RecordPage(try run([command], on: table)[0]) else {
+            throw Failure(unexpectedReplyTo: "KV.LIST")
+        }
+        cursor = page.cursor
+        return page.records.map { KeyEntry.Field(name: $0.key, value: $0.value) }
     }
 }

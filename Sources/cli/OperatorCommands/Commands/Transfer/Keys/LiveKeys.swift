@@ -43,7 +43,7 @@ final class LiveKeys: KeySource {
         var cursor = "0"
         var last: Bytes?
         repeat {
-            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            try signals.check()
             let scan = redis("SCAN", cursor, "COUNT", "1000", "MATCH") + [pattern]
             guard let parts = try connection.run([scan], on: pattern)[0].elements, parts.count == 2,
                 let next = parts[0].text, let page = parts[1].elements
@@ -89,9 +89,7 @@ final class LiveKeys: KeySource {
             guard attempt < Self.attemptsMax else {
                 throw Failure(key: key, "it changed during each of \(attempt) attempts to read it")
             }
-            if signals.waitForStop(milliseconds: 10 * (attempt - 1)) {
-                throw Failure(.interrupted, "stopped")
-            }
+            try signals.check(after: 10 * (attempt - 1))
             try read([key], attempt: attempt + 1, emit)
         }
     }
@@ -189,7 +187,7 @@ final class LiveKeys: KeySource {
         while true {
             if let page, let full = parts.add(page) { try emit(.entry(full)) }
             if cursor.isAtEnd { break }
-            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            try signals.check()
             page = try cursor.advance(try connection.replies(to: [cursor.command])[0])
             guard case .hash(let fields)? = page else { continue }
             guard let timed = try withTTLs([(key, fields)])[0] else {

@@ -93,19 +93,20 @@ final class DatabaseImport {
     }
 
     var json: JSONValue {
-        func integer(_ value: Int) -> JSONValue { .integer(Int64(value)) }
         let survey = keys.survey
         var json = KeyTransfer.json(counts)
-        json["source"] = integer(number)
-        json["target"] = integer(Int(target.database.number))
+        json["source"] = .count(number)
+        json["target"] = .count(Int(target.database.number))
         json["types"] = .object(
             Dictionary(
-                uniqueKeysWithValues: survey.types.map { ($0.key.rawValue, integer($0.value)) }))
-        json["bytes"] = integer(survey.bytes)
-        json["skipped"] = integer(keys.skipped.count)
+                uniqueKeysWithValues: survey.types.map {
+                    ($0.key.rawValue, JSONValue.count($0.value))
+                }))
+        json["bytes"] = .count(survey.bytes)
+        json["skipped"] = .count(keys.skipped.count)
         json["obstacles"] = survey.obstacles.json
         json["warnings"] = survey.warnings.json
-        json["verified"] = verifier.map { integer($0.verified) }
+        json["verified"] = verifier.map { .count($0.verified) }
         json["mismatches"] = verifier?.mismatches.json
         return .object(json)
     }

@@ -42,8 +42,8 @@ struct KeyFindings {
             sorted.map { name, group in
                 .object([
                     "code": .string(name[0]), "text": .string(name[1]),
-                    "keys": .integer(Int64(group.keys)),
-                    "examples": .array(group.examples.map(JSONValue.string)),
+                    "keys": .count(group.keys),
+                    "examples": .texts(group.examples),
                 ])
             })
     }

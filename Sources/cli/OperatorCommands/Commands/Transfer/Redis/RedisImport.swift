@@ -151,9 +151,9 @@ struct RedisImport {
         guard invocation.wantsJSON else { return }
         var json: [String: JSONValue] = [
             "source": .string(source.url.shown), "copied": .bool(hasCopied),
-            "notes": .array(usage.notes.map(JSONValue.string)),
+            "notes": .texts(usage.notes),
             "databases": .array(databases.map(\.json)),
-            "sourceChanges": .array(changes.map(JSONValue.string)),
+            "sourceChanges": .texts(changes),
         ]
         json["sourceProblem"] = monitor.problem.map {
             .object(["code": .string($0.rawValue), "text": .string($0.text)])
@@ -161,7 +161,7 @@ struct RedisImport {
         json["unsupportedCommands"] = usage.unsupportedCommands.map { commands in
             .array(
                 commands.map {
-                    .object(["name": .string($0.name), "calls": .integer(Int64($0.calls))])
+                    .object(["name": .string($0.name), "calls": .count($0.calls)])
                 })
         }
         Terminal.data(JSONValue.object(json).encoded(pretty: true))

@@ -34,9 +34,7 @@ final class RedisSource: KeyServer {
             throw invocation.usage("the URL of --from \(error.message)")
         }
         timeout = try invocation.requestTimeout()
-        if !url.usesTLS, let flag = Self.tlsFlags.first(where: invocation.has) {
-            throw invocation.usage("--\(flag) needs a rediss:// URL")
-        }
+        if !url.usesTLS { try invocation.reject(Self.tlsFlags, "needs a rediss:// URL") }
         tls = url.usesTLS ? try Self.context(invocation) : nil
         let variable = Self.variable("KVCTL_SOURCE_PASSWORD").map { Bytes($0.utf8) }
         password =
@@ -174,9 +172,9 @@ final class RedisSource: KeyServer {
     // MARK: TLS
 
     private static func context(_ invocation: Invocation) throws(Failure) -> TLSContext {
-        guard invocation.has("from-cert") == invocation.has("from-key") else {
-            throw invocation.usage("--from-cert and --from-key must be given together")
-        }
+        try invocation.require(
+            invocation.has("from-cert") == invocation.has("from-key"),
+            "--from-cert and --from-key must be given together")
         let authorities = try certificates(
             in: invocation.string("from-ca") ?? variable("SSL_CERT_FILE") ?? systemAuthorities)
         let chain = try invocation.string("from-cert").map(certificates(in:)) ?? []

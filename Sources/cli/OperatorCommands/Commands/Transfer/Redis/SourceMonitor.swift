@@ -23,9 +23,7 @@ struct SourceMonitor {
             let (offset, signals) = (status.replicationOffset, SignalWatch())
             for _ in 0..<Self.pingWaitMilliseconds / Self.pollMilliseconds
             where !isCurrent && status.problem == nil {
-                if signals.waitForStop(milliseconds: Self.pollMilliseconds) {
-                    throw Failure(.interrupted, "stopped")
-                }
+                try signals.check(after: Self.pollMilliseconds)
                 status = try source.status()
                 isCurrent = status.replicationOffset != offset
             }

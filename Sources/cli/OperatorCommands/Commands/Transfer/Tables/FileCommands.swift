@@ -139,9 +139,8 @@ enum FileCommands {
     }
 
     private static func importDatabase(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        guard invocation.has("from") else {
-            throw invocation.usage("--from is missing: the URL of the Redis server")
-        }
+        try invocation.require(
+            invocation.has("from"), "--from is missing: the URL of the Redis server")
         return try RedisImport(invocation).run()
     }
 
@@ -149,22 +148,18 @@ enum FileCommands {
         let redisFlags = RedisImport.flags.map(\.name)
         if invocation.has("from") {
             // The arguments are not echoed: one may be part of a URL with a password.
-            guard invocation.positionals.isEmpty else {
-                throw invocation.usage("--from takes the place of TABLE and FILE")
-            }
+            try invocation.require(
+                invocation.positionals.isEmpty, "--from takes the place of TABLE and FILE")
             let allowed = redisFlags + ["dry-run"]
-            for name in invocation.command.flags.map(\.name) {
-                guard invocation.has(name), !allowed.contains(name) else { continue }
-                throw invocation.usage("--\(name) applies only to files, not to --from")
-            }
+            try invocation.reject(
+                invocation.command.flags.map(\.name).filter { !allowed.contains($0) },
+                "applies only to files, not to --from")
             return try importDatabase(invocation)
         }
         if let missing = invocation.command.positional(at: invocation.positionals.count) {
             throw invocation.usage("\(missing.name) is missing")
         }
-        if let flag = redisFlags.first(where: invocation.has) {
-            throw invocation.usage("--\(flag) needs --from")
-        }
+        try invocation.reject(redisFlags, "needs --from")
         return try importFile(invocation)
     }
 }
@@ -180,9 +175,9 @@ extension Invocation {
         guard Set(names).count == names.count, !names.contains("") else {
             throw usage("--key, --value and --ttl must name different columns")
         }
-        guard hasHeader || columns.indices != nil else {
-            throw usage("with --no-header, --key, --value and --ttl take column numbers, from 1")
-        }
+        try require(
+            hasHeader || columns.indices != nil,
+            "with --no-header, --key, --value and --ttl take column numbers, from 1")
         return columns
     }
 
@@ -193,10 +188,8 @@ extension Invocation {
         // A header shows the separator more reliably than the file name.
         let named = FileKind(name: name).format
         options.format = choice("format") ?? (named == .tsv && options.hasHeader ? .csv : named)
-        if options.format == .jsonl,
-            let flag = ["no-header", "quoting", "spreadsheet"].first(where: { has($0) })
-        {
-            throw usage("--\(flag) applies only to CSV and TSV")
+        if options.format == .jsonl {
+            try reject(["no-header", "quoting", "spreadsheet"], "applies only to CSV and TSV")
         }
         options.quoting = choice("quoting")
         options.isForSpreadsheet = has("spreadsheet")
@@ -216,9 +209,9 @@ extension Invocation {
         if text == "tab" || text == "\\t" { return 0x09 }
         let bytes = Bytes(text.utf8)
         let isGood = bytes.count == 1 && (0x21..<0x7F).contains(bytes[0]) && bytes[0] != 0x22
-        guard isGood || bytes == [0x09] else {
-            throw usage("--separator takes one ASCII character or tab, not '\(text)'")
-        }
+        try require(
+            isGood || bytes == [0x09], "--separator takes one ASCII character or tab, not '\(text)'"
+        )
         return bytes[0]
     }
 }

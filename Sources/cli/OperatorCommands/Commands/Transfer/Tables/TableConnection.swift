@@ -1,5 +1,6 @@
 // A connection to one table through any router, for idempotent calls.
 
+import AdminAPI
 import KVBase
 import OperatorClient
 import RESP
@@ -36,6 +37,9 @@ final class TableConnection {
     ) throws(Failure) -> Result {
         try session.call(body)
     }
+
+    /// Returns the ID of the cluster, or an empty string if no controller responds.
+    func clusterID() -> String { (try? cluster.call(API.Status()))?.cluster ?? "" }
 
     /// Throws if the table has been dropped or replaced.
     func checkTable() throws(Failure) { try call { _ in } }

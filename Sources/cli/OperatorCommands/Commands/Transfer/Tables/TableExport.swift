@@ -9,8 +9,6 @@ import RESP
 import RecordFiles
 
 struct TableExport {
-    /// The time between two checkpoints, in nanoseconds.
-    private static let checkpointInterval: UInt64 = 5_000_000_000
 
     private let invocation: Invocation
     private let connection: TableConnection
@@ -20,7 +18,7 @@ struct TableExport {
     private let checkpointFile: CheckpointFile<ExportCheckpoint>?
     /// The progress up to the last page written. It has no cursor before the first page and after the last.
     private var checkpoint: ExportCheckpoint
-    private var savedAt = Deadline.now()
+    private var checkpointTimer = IntervalTimer(.seconds(5))
     private var warnings = ExportWarnings()
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -38,9 +36,9 @@ struct TableExport {
         guard writer.columns.deadline == nil || !invocation.has("ignore-ttl") else {
             throw invocation.usage("--ttl and --ignore-ttl cannot be combined")
         }
-        guard destination.target != nil || !invocation.has("continue") else {
-            throw invocation.usage("--continue requires an output file")
-        }
+        try invocation.require(
+            destination.target != nil || !invocation.has("continue"),
+            "--continue requires an output file")
         try destination.checkOverwrite(isAllowed: invocation.has("replace"))
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         checkpointFile = destination.target.map {
@@ -51,7 +49,7 @@ struct TableExport {
         ].map { invocation.string($0) ?? "" }
         if writer.isForSpreadsheet { form.append("spreadsheet") }
         checkpoint = ExportCheckpoint(
-            cluster: (try? connection.cluster.call(API.Status()))?.cluster ?? "",
+            cluster: connection.clusterID(),
             table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
         if invocation.has("continue") {
             guard let earlier = checkpointFile?.read(), earlier.cluster == checkpoint.cluster,
@@ -86,8 +84,8 @@ struct TableExport {
         for sentence in notes { Terminal.say(sentence) }
         if checkpointFile != nil {
             let json: JSONValue = [
-                "records": .integer(Int64(checkpoint.records)), "before": .integer(Int64(earlier)),
-                "bytes": .integer(Int64(file.bytes)), "notes": .array(notes.map { .string($0) }),
+                "records": .count(checkpoint.records), "before": .count(earlier),
+                "bytes": .count(file.bytes), "notes": .texts(notes),
             ]
             invocation.output.print(
                 json,
@@ -116,7 +114,7 @@ struct TableExport {
             var text: Bytes = []
             for record in page.records {
                 guard writer.append(record, to: &text) else {
-                    let key = TextTable.shortened(PrintedKey.escaped(record.key))
+                    let key = Failure.shown(record.key)
                     throw Failure(
                         .refused,
                         "the record '\(key)' cannot be written as text: leave --key-as and --value-as out, or "
@@ -129,11 +127,7 @@ struct TableExport {
             checkpoint.cursor = Data(page.cursor)
             guard !page.cursor.isEmpty else { return true }
             cursor = page.cursor
-            let now = Deadline.now()
-            if now - savedAt >= Self.checkpointInterval {
-                savedAt = now
-                try saveCheckpoint()
-            }
+            if checkpointTimer.isDue() { try saveCheckpoint() }
             let part = total.map { Double(checkpoint.records) / Double(max(1, $0)) }
             try progress.show(
                 records: checkpoint.records - recordsBefore, bytes: file.bytes - bytesBefore,
@@ -155,32 +149,33 @@ struct TableExport {
     private mutating func nextPage(
         behind cursor: Bytes
     ) throws(Failure) -> (records: [FileRecord], cursor: Bytes) {
-        var command = [Bytes("KV.LIST".utf8), connection.table]
-        for (word, flag) in [("FROM", "from"), ("TO", "to")] {
-            if let key = invocation.string(flag) {
-                command += [Bytes(word.utf8), Bytes(key.utf8)]
-            }
-        }
-        command += [Bytes("LIMIT".utf8), Bytes("\(Limits.listPageMax)".utf8)]
-        if !cursor.isEmpty { command += [Bytes("CURSOR".utf8), cursor] }
+        let command = RecordPage.command(
+            table: connection.table, from: invocation.string("from"), to: invocation.string("to"),
+            limit: Limits.listPageMax, cursor: cursor.isEmpty ? nil : cursor)
         let cluster = connection.cluster
         let wantsDeadlines = writer.columns.deadline != nil
-        let page = try connection.call { (router) throws(ClientError) in
-            try Page(try router.call(command, deadline: cluster.deadline))
+        let page = try connection.call {
+            (router) throws(ClientError) -> (records: [FileRecord], cursor: Bytes) in
+            guard let page = RecordPage(try router.call(command, deadline: cluster.deadline)) else {
+                throw ClientError(.malformed, "unexpected response to KV.LIST from the router")
+            }
+            return (
+                page.records.map { FileRecord(key: $0.key, value: $0.value) }, page.cursor ?? []
+            )
         }
         guard connection.hasLeader, !page.records.isEmpty, !invocation.has("ignore-ttl") else {
-            return (page.records, page.cursor)
+            return page
         }
         // A lookup per record makes an export several times slower: for a warning, sample the first page.
         guard wantsDeadlines || cursor.isEmpty,
             let expiries = try deadlines(of: page.records, areRequired: wantsDeadlines)
         else {
             warnings.mayHaveDroppedTTL = true
-            return (page.records, page.cursor)
+            return page
         }
         guard wantsDeadlines else {
             warnings.hasDroppedTTL = expiries.contains { $0 >= 0 }
-            return (page.records, page.cursor)
+            return page
         }
         var records: [FileRecord] = []
         for (var record, expiry) in zip(page.records, expiries) {
@@ -220,14 +215,10 @@ struct TableExport {
     private func deadlines(
         of records: [FileRecord], _ router: RouterConnection
     ) throws(ClientError) -> [Int64] {
-        let words = [
-            "HPEXPIRETIME", invocation.positionals[0], "FIELDS", "\(records.count)",
-        ].map { Bytes($0.utf8) }
+        let words = redis("HPEXPIRETIME", invocation.positionals[0], "FIELDS", "\(records.count)")
         let reply = try router.call(
             words + records.map(\.key), deadline: connection.cluster.deadline)
-        let deadlines = (reply.elements ?? []).compactMap { element -> Int64? in
-            if case .integer(let number) = element { number } else { nil }
-        }
+        let deadlines = (reply.elements ?? []).compactMap(\.integer)
         guard deadlines.count == records.count else {
             throw ClientError(
                 .malformed, "unexpected response to HPEXPIRETIME from the router")
@@ -235,30 +226,7 @@ struct TableExport {
         return deadlines
     }
 
-    /// A page of KV.LIST.
-    private struct Page {
-        var records: [FileRecord] = []
-        var cursor: Bytes = []
-
-        init(_ reply: RESPReply) throws(ClientError) {
-            // The cursor, then key, value and sequencer of each record.
-            guard let parts = reply.elements, parts.count == 2, let fields = parts[1].elements,
-                fields.count % 3 == 0
-            else { throw Self.malformed }
-            records.reserveCapacity(fields.count / 3)
-            for start in stride(from: 0, to: fields.count, by: 3) {
-                guard case .bulk(let key) = fields[start], case .bulk(let value) = fields[start + 1]
-                else { throw Self.malformed }
-                records.append(FileRecord(key: key, value: value))
-            }
-            if case .bulk(let next) = parts[0] { cursor = next }
-        }
-
-        private static let malformed = ClientError(
-            .malformed, "unexpected response to KV.LIST from the router")
-    }
-
-    // MARK: Notes
+    // MARK: Checkpoints
 
     private mutating func saveCheckpoint() throws(Failure) {
         guard let checkpointFile else { return }

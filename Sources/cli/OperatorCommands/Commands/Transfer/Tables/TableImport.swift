@@ -104,8 +104,6 @@ private struct WriteBatch {
 }
 
 struct TableImport {
-    /// The time between two checkpoints, in nanoseconds.
-    private static let checkpointInterval: UInt64 = 1_000_000_000
     /// The number of records that a dry run prints.
     private static let recordsShown = 5
 
@@ -121,7 +119,7 @@ struct TableImport {
     private var expired = Tally()
     /// The same for earlier runs.
     private var expiredBefore = 0
-    private var savedAt = Deadline.now()
+    private var checkpointTimer = IntervalTimer(.seconds(1))
 
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
@@ -130,7 +128,7 @@ struct TableImport {
         source = RecordSource(try InputFile(path), options)
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         // Without a controller the cluster ID is empty, and matches only checkpoints written that way.
-        cluster = (try? connection.cluster.call(API.Status()))?.cluster ?? ""
+        cluster = connection.clusterID()
         let besideFile = path == "-" || source.file.size == nil ? nil : path + ".import"
         checkpointFile = (invocation.string("checkpoint") ?? besideFile).map {
             CheckpointFile(path: $0)
@@ -163,15 +161,16 @@ struct TableImport {
         if validated == nil { report(source.notes) }
         report(expiryNotes)
         let count = written.records - earlier.records - expired.count
-        let json: JSONValue = [
-            "records": .integer(Int64(count)),
-            "before": .integer(Int64(earlier.records - expiredBefore)),
-            "expired": .integer(Int64(expired.count)),
-            "notes": .array((source.notes + expiryNotes).map { .string($0) }),
+        return invocation.output.print(
+            JSONValue.object(summary(records: count, earlier)),
+            line: "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
+    }
+
+    private func summary(records: Int, _ earlier: ReadCheckpoint) -> [String: JSONValue] {
+        [
+            "records": .count(records), "before": .count(earlier.records - expiredBefore),
+            "expired": .count(expired.count), "notes": .texts(source.notes + expiryNotes),
         ]
-        invocation.output.print(
-            json, line: "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
-        return .ok
     }
 
     private var expiryNotes: [String] {
@@ -185,7 +184,7 @@ struct TableImport {
         for sentence in sentences { Terminal.say(sentence) }
     }
 
-    // MARK: Before
+    // MARK: Validation
 
     /// What an earlier run has written of this file to this table.
     private mutating func earlierMark() -> ReadCheckpoint {
@@ -229,23 +228,16 @@ struct TableImport {
         guard isDryRun else { return }
         let count = source.mark.records
         let pending = count - earlier.records - expired.count
-        guard !invocation.wantsJSON else {
-            let json: JSONValue = [
-                "records": .integer(Int64(pending)),
-                "before": .integer(Int64(earlier.records - expiredBefore)),
-                "bytes": .integer(Int64(bytes)),
-                "expired": .integer(Int64(expired.count)),
-                "notes": .array((source.notes + expiryNotes).map { .string($0) }),
-                "first": .array(shown.map { .string(PrintedKey.escaped($0.key)) }),
-            ]
-            return Terminal.data(json.encoded(pretty: true))
-        }
-        Terminal.data(
-            "would write \(Quantity.grouped(pending)) of "
-                + "\(Quantity.grouped(count)) records with \(Quantity.bytes(bytes)) in all")
-        for record in shown {
-            let value = PrintedKey.escaped(Bytes(record.value.prefix(60)))
-            Terminal.data("\(PrintedKey.escaped(record.key))\t\(value)")
+        var json = summary(records: pending, earlier)
+        json["bytes"] = .count(bytes)
+        json["first"] = .texts(shown.map { PrintedKey.escaped($0.key) })
+        invocation.output.print(JSONValue.object(json)) { _ in
+            let total = "\(Quantity.grouped(count)) records with \(Quantity.bytes(bytes)) in all"
+            return ["would write \(Quantity.grouped(pending)) of \(total)"]
+                + shown.map { record in
+                    let value = PrintedKey.escaped(Bytes(record.value.prefix(60)))
+                    return "\(PrintedKey.escaped(record.key))\t\(value)"
+                }
         }
     }
 
@@ -301,11 +293,7 @@ struct TableImport {
             let following = try write(batch)
             written = batch.end
             for line in batch.expiredLines { expired.add(line) }
-            let now = Deadline.now()
-            if now - savedAt >= Self.checkpointInterval {
-                savedAt = now
-                saveCheckpoint()
-            }
+            if checkpointTimer.isDue() { saveCheckpoint() }
             try progress.show(
                 records: written.records - before, bytes: source.file.bytesRead, part: part)
             batch = try following.get()
@@ -360,7 +348,7 @@ struct TableImport {
         return following
     }
 
-    // MARK: Notes
+    // MARK: Checkpoints
 
     private mutating func saveCheckpoint() {
         guard let file = checkpointFile, written.records > 0 else { return }

@@ -1,0 +1,17 @@
+// Collects the findings of a check.
+
+import HealthCore
+
+extension [Finding] {
+    /// Appends a new finding. The arguments are those of `Finding.init`.
+    mutating func add(
+        _ code: FindingCode, _ severity: FindingSeverity, about: [Subject] = [],
+        related: [Subject] = [], text: String, advice: String, since: UInt64? = nil,
+        isKnownError: Bool = false
+    ) {
+        append(
+            Finding(
+                code, severity, about: about, related: related, text: text, advice: advice,
+                since: since, isKnownError: isKnownError))
+    }
+}
