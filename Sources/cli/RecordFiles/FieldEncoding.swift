@@ -3,20 +3,19 @@
 import KVBase
 
 public enum FieldEncoding: String, CaseIterable, Sendable {
-    /// As they are when they are text. All else as a data URL without a media type (RFC 2397):
-    /// `data:;base64,AAE=`.
+    /// Text is written as it is, and other data as a data URL (RFC 2397): `data:;base64,AAE=`.
     case mixed
-    /// As they are.
+    /// Text is written as it is, and other data cannot be written.
     case text
     case base64
     case hex
 
     private static let mark = Bytes("data:;base64,".utf8)
 
-    /// Whether a field in the form `mixed` does not stand for itself.
+    /// Returns whether a field begins like a data URL, which the `mixed` encoding decodes.
     static func isMarked(_ field: Bytes) -> Bool { field.starts(with: mark) }
 
-    /// Nil when `field` does not have this form.
+    /// Returns the bytes that `field` encodes, or nil if it is invalid in this encoding.
     func decode(_ field: Bytes) -> Bytes? {
         switch self {
         case .mixed where Self.isMarked(field):
@@ -27,8 +26,8 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         }
     }
 
-    /// Nil when there is no way to write `bytes` in this form. `admitsControls`: the file can hold any
-    /// character, not only those that people type.
+    /// Encodes `bytes`, or returns nil if this encoding cannot represent them. `admitsControls`
+    /// says whether the file format can hold control characters.
     func encode(_ bytes: Bytes, admitsControls: Bool) -> Bytes? {
         switch self {
         case .mixed, .text:
@@ -47,7 +46,7 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         }
     }
 
-    /// A key as `encode` has it. An empty field is a key that is missing, so the empty key is marked.
+    /// Encodes a key. An empty field means a missing key, so the empty key becomes a data URL.
     func encode(key: Bytes, admitsControls: Bool) -> Bytes? {
         guard key.isEmpty else { return encode(key, admitsControls: admitsControls) }
         return self == .mixed ? Self.marked(key) : nil
@@ -59,12 +58,13 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         return field
     }
 
-    /// Spreadsheets lose them, but for the ends of lines and tabs.
+    /// Returns whether `byte` is a control character that spreadsheets lose: all but tab, CR and
+    /// LF.
     private static func isControl(_ byte: UInt8) -> Bool {
         byte < 0x20 && byte != 0x09 && byte != 0x0A && byte != 0x0D
     }
 
-    /// Digits of any case, also behind `0x` or `\x`, as other databases write them.
+    /// Decodes hexadecimal digits of either case, with an optional `0x` or `\x` prefix.
     private static func decodeHexadecimal(_ field: Bytes) -> Bytes? {
         let isPrefixed =
             field.count >= 2 && (field[0] == 0x30 || field[0] == 0x5C) && field[1] == 0x78
@@ -82,7 +82,7 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
     }
 }
 
-/// Nil for what is no digit.
+/// Returns the value of a hexadecimal digit, or nil for any other byte.
 func hexadecimalValue(of digit: UInt8) -> UInt8? {
     switch digit {
     case 0x30...0x39: digit - 0x30
@@ -93,7 +93,7 @@ func hexadecimalValue(of digit: UInt8) -> UInt8? {
 }
 
 enum TextCheck {
-    /// Where `bytes` stop being UTF-8; nil when all of them are.
+    /// Returns the offset of the first byte that is not valid UTF-8, or nil if there is none.
     static func firstFault(in bytes: Bytes) -> Int? {
         if bytes.allSatisfy({ $0 < 0x80 }) { return nil }
         do throws(UTF8.ValidationError) {

@@ -3,10 +3,10 @@
 import KVBase
 
 struct FieldReading {
-    /// What stands in the file, and in which column.
+    /// The text of a field in the file, and its column for error messages.
     typealias Field = (text: Bytes, column: Int?)
 
-    /// September 2001. Smaller numbers are Unix seconds, durations, or 0 for "never".
+    /// The earliest valid expiry time, in 2001. Smaller numbers are likely seconds, durations or 0.
     static let deadlineMin: UInt64 = 1_000_000_000_000
     /// The latest expiry time that a table accepts, in Unix milliseconds.
     static let deadlineMax: UInt64 = (1 << 46) - 1
@@ -30,7 +30,7 @@ struct FieldReading {
             line: line)
     }
 
-    /// One of U+0300 to U+036F.
+    /// Returns whether `text` has a combining accent, which is one of U+0300 to U+036F.
     private static func hasLooseAccent(_ text: Bytes) -> Bool {
         zip(text, text.dropFirst()).contains { $0 == 0xCC || $0 == 0xCD && $1 < 0xB0 }
     }
@@ -60,7 +60,7 @@ struct FieldReading {
         return bytes
     }
 
-    /// Nil for an empty field.
+    /// Parses an expiry time in Unix milliseconds. Returns nil for an empty field.
     private func expiry(_ field: Field) throws(FileProblem) -> UInt64? {
         guard !field.text.isEmpty else { return nil }
         let text = String(decoding: field.text.prefix(40), as: UTF8.self)

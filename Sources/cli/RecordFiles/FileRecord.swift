@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// CSV and TSV are tables as spreadsheets write them (RFC 4180, with any separator); JSON Lines has an
-/// object for each record.
+/// The file format of a table import or export. CSV and TSV follow RFC 4180, with any separator.
+/// JSON Lines has one object for each record.
 public enum RecordFormat: String, CaseIterable, Sendable {
     case csv
     case tsv
@@ -13,9 +13,9 @@ public enum RecordFormat: String, CaseIterable, Sendable {
 public struct FileRecord: Hashable, Sendable {
     public var key: Bytes
     public var value: Bytes
-    /// In milliseconds since 1970; nil for a record that stays.
+    /// The expiry time in Unix milliseconds, or nil for a record without a TTL.
     public var deadline: UInt64?
-    /// On which it begins, from 1 on.
+    /// The line of the file on which the record begins, counted from 1.
     public var line: Int
 
     public init(key: Bytes, value: Bytes, deadline: UInt64? = nil, line: Int = 0) {
@@ -26,11 +26,11 @@ public struct FileRecord: Hashable, Sendable {
     }
 }
 
-/// What the columns of a table, or the fields of an object, are called.
+/// The names of the columns, or JSON fields, that hold the parts of a record.
 public struct RecordColumns: Hashable, Sendable {
     public var key = "key"
     public var value = "value"
-    /// Nil: the file has none, or they do not count.
+    /// The column with the expiry time, or nil if TTLs are not imported or exported.
     public var deadline: String?
 
     public init() {}

@@ -4,15 +4,15 @@ import KVBase
 
 struct JSONScanner {
     enum Stop: Error {
-        /// The text ends here, and more may come.
+        /// The text ended before the value did, and more input may follow.
         case needsMore
         case problem(at: Int, String)
     }
 
     enum Value {
-        /// What a string says.
+        /// The content of a string, with its escapes decoded.
         case string(Bytes)
-        /// A number, `true`, `false`, an object or a list, as it stands there.
+        /// The source text of a number, boolean, object or array.
         case other(Bytes)
         case null
     }
@@ -25,7 +25,7 @@ struct JSONScanner {
     private static let depthMax = 200
 
     let text: Bytes
-    /// Nothing comes behind `text`.
+    /// Whether `text` reaches the end of the file.
     let isLast: Bool
     private(set) var position: Int
 
@@ -35,8 +35,8 @@ struct JSONScanner {
         self.position = position
     }
 
-    /// Reads the object that begins here. Of `names` nil where it has no such field; also the first names that it has
-    /// beside these.
+    /// Reads the object at `position`. Returns a member for each of `names`, which is nil if it is
+    /// absent, and the names of the first twelve other members.
     mutating func object(
         _ names: [Bytes]
     ) throws(Stop) -> (members: [Member?], others: [Bytes]) {
@@ -92,7 +92,7 @@ struct JSONScanner {
         }
     }
 
-    /// Calls `body` for each element between `opening` and `closing`; there may be a comma behind the last.
+    /// Calls `body` for each element between `opening` and `closing`. A trailing comma is allowed.
     private mutating func each(
         _ opening: UInt8, _ closing: UInt8, _ body: (inout JSONScanner) throws(Stop) -> Void
     ) throws(Stop) {
@@ -112,7 +112,7 @@ struct JSONScanner {
         position += 1
     }
 
-    /// A number, `true`, `false` or `null`.
+    /// Skips a number, `true`, `false` or `null`.
     private mutating func skipWord() throws(Stop) {
         let start = position
         while position < text.count, Self.isOfWord(text[position]) { position += 1 }
@@ -194,7 +194,7 @@ struct JSONScanner {
         }
     }
 
-    /// The four behind `\u`.
+    /// Reads the four hexadecimal digits that follow `\u`.
     private mutating func digits() throws(Stop) -> UInt32 {
         var number: UInt32 = 0
         for _ in 0..<4 {
@@ -227,7 +227,7 @@ struct JSONScanner {
         byte == 0x20 || byte == 0x09 || byte == 0x0A || byte == 0x0D
     }
 
-    /// The one at hand.
+    /// Returns the byte at `position`, without consuming it.
     private func byte() throws(Stop) -> UInt8 {
         guard position < text.count else {
             throw isLast

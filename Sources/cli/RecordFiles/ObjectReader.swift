@@ -19,7 +19,7 @@ struct ObjectReader {
         names = options.columns.all.map { Bytes($0.utf8) }
     }
 
-    /// Precondition: there is text at `position`.
+    /// Reads the next object or separator at `position`, which must be within `text`.
     mutating func step(
         _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
@@ -51,7 +51,7 @@ struct ObjectReader {
         return .passed(end: start + 1, lineEnds: 0, nil)
     }
 
-    /// Whether the file may end here.
+    /// Throws if the file must not end here.
     func end(line: Int) throws(FileProblem) {
         guard state == .withinList else { return }
         throw FileProblem(
@@ -69,7 +69,7 @@ struct ObjectReader {
             guard case .problem(let position, let message) = error else { return .needsMore }
             throw problem(text, start, position, line: line, message)
         }
-        /// The column is at first an offset in `text`. It is converted only if a problem is reported.
+        /// Returns a member's text. Its column is an offset in `text`, until a problem is reported.
         func field(_ index: Int) throws(FileProblem) -> FieldReading.Field {
             guard let member = found.members[index] else {
                 let others = found.others.map {
@@ -106,7 +106,8 @@ struct ObjectReader {
             lineEnds: RowScanner.lineEnds(in: text, start..<scanner.position), record)
     }
 
-    /// `line`: that of `start`. The column counts from the beginning of the line, or of the text that is still here.
+    /// Returns the problem at `position`, given that `start` is on `line`. The column counts from
+    /// the beginning of the line, or of the buffer if that begins later.
     private func problem(
         _ text: Bytes, _ start: Int, _ position: Int, line: Int, _ message: String
     ) -> FileProblem {

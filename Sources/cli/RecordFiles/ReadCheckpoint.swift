@@ -5,7 +5,7 @@ import KVBase
 /// Summarizes the records up to a file position.
 public struct ReadCheckpoint: Codable, Hashable, Sendable {
     public private(set) var records = 0
-    /// On which the last one begins.
+    /// The line on which the last record begins.
     public private(set) var line = 0
     /// A digest of all records in order: two passes with equal digests have read the same records.
     public private(set) var digest: UInt64 = 0
@@ -23,7 +23,7 @@ public struct ReadCheckpoint: Codable, Hashable, Sendable {
     private static func hash(_ bytes: Bytes) -> UInt64 { bytes.withUnsafeBytes { stableHash($0) } }
 }
 
-/// Finds records with the key of an earlier one, which they replace.
+/// Counts the records that repeat, and so overwrite, the key of an earlier one.
 public struct RepeatedKeys: Sendable {
     /// Only this many keys are remembered, to bound the memory.
     public static let keysMax = 1_000_000

@@ -3,36 +3,37 @@
 import KVBase
 
 public struct ReadingOptions: Sendable {
-    /// Ends of lines within quotes, in a file whose rows end the same way: they may have been line feeds before a
-    /// program for Windows saved them.
+    /// How to read a quoted CR LF in a file with CR LF line endings. It may have been a line feed
+    /// before a Windows program saved the file.
     public enum QuotedBreaks: String, CaseIterable, Sendable {
         case keep
         case lineFeed = "lf"
     }
 
     public enum Quoting: String, CaseIterable, Sendable {
-        /// As in RFC 4180.
+        /// Quotes enclose fields, as in RFC 4180.
         case csv
         /// Quotes are ordinary characters.
         case literal = "none"
     }
 
-    /// Nil: as the file begins.
+    /// The file's format, or nil to detect it from the first character.
     public var format: RecordFormat?
     public var columns = RecordColumns()
     public var keyForm = FieldEncoding.mixed
     public var valueForm = FieldEncoding.mixed
-    /// Nil: the one that the names of the columns stand between.
+    /// The column separator, or nil to detect it from the header.
     public var separator: UInt8?
-    /// Counts where no byte order mark tells it. Nil: UTF-8, or UTF-16 where it can be nothing else.
+    /// The encoding of a file without a byte order mark. Nil selects UTF-8, unless it is clearly
+    /// UTF-16.
     public var encoding: TextEncoding?
-    /// Spaces around fields without quotes are none of theirs.
+    /// Whether spaces around unquoted fields are removed.
     public var trims = false
-    /// Rows may lack fields at their end, which are empty.
+    /// Whether rows may omit trailing fields, which then count as empty.
     public var takesShortRows = false
-    /// Nil: such a file is not read.
+    /// How to read quoted line breaks that are ambiguous. If it is nil, they are an error.
     public var quotedBreaks: QuotedBreaks?
-    /// Nil: `csv`, but ambiguous rows are reported or refused.
+    /// How to read quotes. Nil means `csv`, except that ambiguous rows are reported or refused.
     public var quoting: Quoting?
     /// If false, `columns` holds column numbers.
     public var hasHeader = true
@@ -42,7 +43,7 @@ public struct ReadingOptions: Sendable {
     public init() {}
 }
 
-/// How often something was met, and on which line first.
+/// Counts the occurrences of something in a file, and remembers the line of the first.
 public struct Tally: Hashable, Sendable {
     public private(set) var count = 0
     public private(set) var line = 0
@@ -55,17 +56,18 @@ public struct Tally: Hashable, Sendable {
     }
 }
 
-/// What was read otherwise than as it stands there, or may be meant otherwise.
+/// Counts the parts of a file that were skipped, changed or ambiguous, for warnings.
 public struct ReadingNotes: Hashable, Sendable {
     public internal(set) var rowsAboveHeader = 0
     public internal(set) var emptyRows = 0
-    /// Rows as another file begins, behind the first one: records, if they are not what is left of joining files.
+    /// Rows that repeat the header or begin with a byte order mark, as when files were
+    /// concatenated.
     public internal(set) var otherBeginnings = Tally()
-    /// Fields without quotes that have spaces around them, which stay.
+    /// Unquoted fields with leading or trailing spaces, which are kept.
     public internal(set) var spacedFields = Tally()
-    /// Keys in which accents are characters of their own, as macOS has them: other keys than those that look alike.
+    /// Keys with combining accents, as macOS writes them. They differ from keys that look the same.
     public internal(set) var looseAccents = Tally()
-    /// Those whose bytes stood as a data URL.
+    /// Fields that were decoded from a data URL.
     public internal(set) var markedFields = Tally()
     /// TSV rows with a quoted field that needs no quotes, which may therefore be data.
     public internal(set) var removedQuotes = Tally()

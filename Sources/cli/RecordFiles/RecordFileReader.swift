@@ -2,20 +2,20 @@
 
 import KVBase
 
-/// Bytes go in as they come, records come out. Where a file can be read in two ways, and the options do not say
-/// which is meant, it is not read.
+/// Parses the records of a file that arrives in pieces. It refuses a file that can be read in two
+/// ways, unless the options say which is meant.
 public struct RecordFileReader {
-    /// Longest row or object: the longest key and value in the longest form, and as much again.
+    /// The size limit of a row or object: twice the longest key and value in the longest encoding.
     private static let rowBytesMax = 32 << 20
 
     private let options: ReadingOptions
     private var decoder: TextDecoder
-    /// Read up to `position`.
+    /// The decoded input, which has been parsed up to `position`.
     private var text: Bytes = []
     private var position = 0
     private var isLast = false
-    /// Unread bytes below which another look at the row at hand is no use, so that long ones are not looked at for
-    /// each piece.
+    /// The unread bytes needed before the next parse, so that a long row is not rescanned for each
+    /// piece.
     private var wanted = 1
     private var line = 1
     private var table: TableReader?
@@ -27,21 +27,21 @@ public struct RecordFileReader {
         decoder = TextDecoder(options.encoding)
     }
 
-    /// Takes what comes next in the file.
+    /// Adds the next piece of the file.
     public mutating func append(_ bytes: Bytes) {
         text.removeSubrange(..<position)
         position = 0
         decoder.decode(bytes, isLast: false, into: &text)
     }
 
-    /// Nothing more comes.
+    /// Marks the end of the file.
     public mutating func finish() {
         decoder.decode([], isLast: true, into: &text)
         isLast = true
     }
 
-    /// The next record; nil when more bytes are needed, or behind `finish` when there is none. Nothing can be read
-    /// behind a problem.
+    /// Returns the next record. Nil means that more bytes are needed or, after `finish`, the end.
+    /// Reading cannot continue after an error.
     public mutating func next() throws(FileProblem) -> FileRecord? {
         while true {
             let unread = text.count - position
@@ -95,7 +95,7 @@ public struct RecordFileReader {
         return .passed(end: position, lineEnds: 0, nil)
     }
 
-    /// There is nothing to be read now: whether that is as it should be.
+    /// Throws if the input ran out because of a decoding error, or if the file ends too early.
     private func checkEnd(isWhole: Bool) throws(FileProblem) {
         if let problem = decoder.problem {
             throw FileProblem(

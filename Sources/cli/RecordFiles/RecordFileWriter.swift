@@ -21,7 +21,7 @@ public struct RecordFileWriter: Sendable {
         self.isForSpreadsheet = isForSpreadsheet
     }
 
-    /// The names of the columns; nothing for JSON Lines.
+    /// Returns the header row, which is empty for JSON Lines.
     public func header() -> Bytes {
         guard format != .jsonl else { return [] }
         var line: Bytes = []
@@ -29,7 +29,7 @@ public struct RecordFileWriter: Sendable {
         return line
     }
 
-    /// False, and nothing is appended, when the record cannot be written in the forms that were asked for.
+    /// Appends a record. Returns false, and appends nothing, if the encodings cannot represent it.
     public func append(_ record: FileRecord, to file: inout Bytes) -> Bool {
         let isJSON = format == .jsonl
         guard let key = keyForm.encode(key: record.key, admitsControls: isJSON),
@@ -96,7 +96,8 @@ public struct RecordFileWriter: Sendable {
         file.append(0x0A)
     }
 
-    /// Also for spaces around a field, which some programs take away else.
+    /// Returns whether a field must be quoted. That includes outer spaces, which some programs
+    /// trim.
     static func needsQuotes(_ field: ArraySlice<UInt8>, _ separator: UInt8) -> Bool {
         guard let first = field.first, let last = field.last else { return false }
         return [first, last].contains { $0 == RowScanner.space || $0 == 0x09 }

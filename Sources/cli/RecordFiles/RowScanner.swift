@@ -3,7 +3,7 @@
 
 import KVBase
 
-/// Why a row is none. `lineEnds`: those of the row before the place.
+/// A syntax error in a row. `lineEnds` counts the row's line breaks before the error.
 struct RowProblem: Error {
     var column: Int
     var lineEnds: Int
@@ -11,14 +11,14 @@ struct RowProblem: Error {
     var isAboutQuotes: Bool
 }
 
-/// Finds the fields of one row after the other.
+/// Finds the fields of CSV and TSV rows, one row at a time.
 struct RowScanner {
     struct Field {
-        /// Without its quotes.
+        /// The offset of the field's content, after any opening quote.
         var start: Int
         var end: Int
         var isQuoted = false
-        /// Quotes within it are doubled.
+        /// Whether the content has doubled quotes, which stand for single ones.
         var hasQuotes = false
 
         var isEmpty: Bool { !isQuoted && start == end }
@@ -32,17 +32,17 @@ struct RowScanner {
     private static let carriageReturn: UInt8 = 0x0D
 
     var separator = UInt8(ascii: ",")
-    /// Spaces around quotes do not count.
+    /// Whether spaces before and after a quoted field are ignored.
     let trims: Bool
     /// If false, quotes are ordinary characters.
     let readsQuotes: Bool
 
     // The row found last.
     private(set) var fields: [Field] = []
-    /// Behind its end of line.
+    /// The offset after the row's line break.
     private(set) var end = 0
     private(set) var lineEnds = 0
-    /// Its line ends as those of Windows or of an old Macintosh do.
+    /// Whether the row ends with CR LF or CR.
     private(set) var endsWithReturn = false
 
     init(trims: Bool, readsQuotes: Bool) {
@@ -50,8 +50,8 @@ struct RowScanner {
         self.readsQuotes = readsQuotes
     }
 
-    /// Finds the row that begins at `start`, where there is at least one byte. False: its end is not in `text`.
-    /// `isLast`: nothing comes behind `text`.
+    /// Scans the row that begins at `start`, which must be within `text`. Returns false if the row
+    /// is incomplete. `isLast` says that `text` reaches the end of the file.
     mutating func scan(
         _ text: Bytes, from start: Int, isLast: Bool
     ) throws(RowProblem) -> Bool {
@@ -121,7 +121,7 @@ struct RowScanner {
         }
     }
 
-    /// The quote that closes `field`; nil when it is not in `text`.
+    /// Returns the offset of the quote that closes `field`, or nil if more input is needed.
     private mutating func findQuote(
         _ text: Bytes, _ field: inout Field, isLast: Bool
     ) throws(RowProblem) -> Int? {
@@ -156,7 +156,7 @@ struct RowScanner {
         return position
     }
 
-    /// Whether a line ends with the byte at `position`, of two with the second.
+    /// Returns whether a line ends at `position`. For CR LF, that is the position of the LF.
     private static func isLineEnd(_ text: Bytes, _ position: Int) -> Bool {
         text[position] == lineFeed
             || text[position] == carriageReturn
@@ -168,7 +168,7 @@ struct RowScanner {
         range.count { isLineEnd(text, $0) }
     }
 
-    /// Behind the line that begins at `start`; nil when its end is not in `text`.
+    /// Returns the offset after the line that begins at `start`, or nil if more input is needed.
     static func lineEnd(in text: Bytes, from start: Int, isLast: Bool) -> Int? {
         guard let position = (start..<text.count).first(where: { isLineEnd(text, $0) }) else {
             return isLast ? text.count : nil
@@ -178,7 +178,7 @@ struct RowScanner {
         return isWhole ? position + 1 : nil
     }
 
-    /// What a field says.
+    /// Returns the content of a field, with doubled quotes reduced to single ones.
     static func content(of field: Field, in text: Bytes) -> Bytes {
         guard field.hasQuotes else { return Bytes(text[field.start..<field.end]) }
         var content: Bytes = []

@@ -26,7 +26,8 @@ enum SpreadsheetCell {
         cell.first == apostrophe && cell.last != apostrophe && !staysText(unescaped(cell))
     }
 
-    /// Dates such as `MAR1` depend on the locale, so only words without digits are considered safe.
+    /// Returns whether a spreadsheet reads `cell` as text. Dates such as `MAR1` depend on the
+    /// locale, so only words without digits are considered safe.
     private static func staysText(_ cell: Bytes) -> Bool {
         let text = String(decoding: cell, as: UTF8.self)
         guard let first = text.first else { return true }

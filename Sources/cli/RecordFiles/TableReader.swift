@@ -2,43 +2,44 @@
 
 import KVBase
 
-/// What a reader makes of the text before it.
+/// The result of one attempt to parse the next row or object.
 enum ReadingStep {
-    /// There is no whole row or object in it.
+    /// The text does not hold a complete row or object yet.
     case needsMore
-    /// The text up to `end` is done with, with so many ends of lines. Nil: it was no record.
+    /// The text up to `end` was consumed, with `lineEnds` line breaks. It held a record unless that
+    /// is nil.
     case passed(end: Int, lineEnds: Int, FileRecord?)
 }
 
-/// Finds the header by the names that it must have, and with it the separator; then the records.
+/// Reads CSV and TSV. It finds the header and the separator by the expected column names.
 struct TableReader {
     private struct Header {
         var separator: UInt8
-        /// Its fields.
+        /// The number of columns.
         var count: Int
         var key: Int
         var value: Int
         var deadline: Int?
-        /// What stands in the columns of key and value.
+        /// The titles of the key and value columns, as the file has them.
         var names: (key: Bytes, value: Bytes)
     }
 
     private static let quotingAdvice = "; if quotes are data, use --quoting none"
     private static let rowsAboveHeaderMax = 100
     private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
-    /// Windows ends a text with it that it has joined of several files.
+    /// Ctrl-Z, which Windows appends when it concatenates files.
     private static let endOfText: UInt8 = 0x1A
 
     private let options: ReadingOptions
     private var separators: [UInt8]
     private var scanner: RowScanner
     private var header: Header?
-    /// Nil if the options or a quoted header determine the dialect.
+    /// The check for ambiguous quotes. Nil if the options or a quoted header determine the dialect.
     private var quotingCheck: QuotingCheck?
     private var rowsAbove = 0
     /// The widest row above the header, which an error offers as the likely column names.
     private var widest: (line: Int, names: [String]) = (0, [])
-    /// A row has ended as those of Windows or of an old Macintosh do.
+    /// Whether some row has ended with CR LF or CR.
     private var hasReturns = false
 
     init(_ options: ReadingOptions) {
@@ -54,7 +55,7 @@ struct TableReader {
             }
     }
 
-    /// Precondition: there is text at `position`.
+    /// Reads the next row at `position`, which must be within `text`.
     mutating func step(
         _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
@@ -78,7 +79,7 @@ struct TableReader {
         return .passed(end: scanner.end, lineEnds: scanner.lineEnds, record)
     }
 
-    /// Why there is no record in a file that has ended.
+    /// Throws if the file has ended without the header that it must have.
     func end(line: Int) throws(FileProblem) {
         if header == nil, options.hasHeader { throw missingHeader(line: line) }
     }
@@ -199,7 +200,7 @@ struct TableReader {
         quotingCheck = QuotingCheck(fieldCount: header.count, keyColumn: header.key)
     }
 
-    /// The separator that a first line such as `sep=;` tells Excel; nil when it is another line.
+    /// Parses a first line such as Excel's `sep=;`. Returns nil for any other line.
     private static func separator(sayingLine line: ArraySlice<UInt8>) -> UInt8? {
         let words = line.filter { $0 != 0x0A && $0 != 0x0D && $0 != RowScanner.quote }
         guard words.count == 5,
@@ -208,7 +209,7 @@ struct TableReader {
         return words[4]
     }
 
-    /// Nil when the names are not all there.
+    /// Returns the header if the row's `names` include all expected columns, or else nil.
     private func header(
         _ names: [String], _ separator: UInt8, line: Int
     ) throws(FileProblem) -> Header? {
@@ -230,7 +231,7 @@ struct TableReader {
             names: (Bytes(names[positions[0]].utf8), Bytes(names[positions[1]].utf8)))
     }
 
-    /// Where `name` stands: exactly so, or else but for its case and spaces around it.
+    /// Returns the indices of `name`. Without an exact match, case and outer spaces are ignored.
     private static func positions(of name: String, in names: [String]) -> [Int] {
         let exact = names.indices.filter { names[$0] == name }
         guard exact.isEmpty else { return exact }
@@ -261,7 +262,7 @@ struct TableReader {
 
     // MARK: Records
 
-    /// Spreadsheets leave rows of separators.
+    /// Returns whether the scanned row has only blank fields, as spreadsheets often leave.
     private func isBlank(_ text: Bytes) -> Bool {
         if scanner.fields.count == 1, let field = scanner.fields.first, !field.isQuoted,
             text[field.start..<field.end].elementsEqual([Self.endOfText])
@@ -274,8 +275,8 @@ struct TableReader {
         }
     }
 
-    /// A field too many or too few means that a separator or an end of line stands without quotes, and that the
-    /// other fields are not what they seem.
+    /// Throws if the row has too many or too few fields. That suggests an unquoted separator or
+    /// line break, which would also shift the other fields.
     private func checkCount(_ header: Header, line: Int) throws(FileProblem) {
         let count = scanner.fields.count
         let isGood =
@@ -359,7 +360,7 @@ struct TableReader {
         return content
     }
 
-    /// The ends of lines of Windows and of an old Macintosh as line feeds.
+    /// Converts CR LF and CR to line feeds.
     private static func withLineFeeds(_ content: Bytes) -> Bytes {
         var result: Bytes = []
         result.reserveCapacity(content.count)

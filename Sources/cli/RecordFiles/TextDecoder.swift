@@ -6,7 +6,7 @@ public enum TextEncoding: String, CaseIterable, Sendable {
     case utf8 = "utf-8"
     case utf16Little = "utf-16le"
     case utf16Big = "utf-16be"
-    /// What Windows calls ANSI in western countries.
+    /// The code page that Windows calls ANSI in western countries.
     case windows1252 = "windows-1252"
 }
 
@@ -15,17 +15,17 @@ public enum TextEncoding: String, CaseIterable, Sendable {
 struct TextDecoder {
     private static let signatureBytes = 4
 
-    /// Nil until the first bytes are there.
+    /// The detected encoding, or nil until the first bytes have arrived.
     private(set) var encoding: TextEncoding?
-    /// Why nothing comes behind what was decoded; nil while it goes on.
+    /// The error that has stopped decoding, if there is one.
     private(set) var problem: String?
     private let named: TextEncoding?
-    /// Not decoded yet: the beginning, or a part of a character.
+    /// The bytes that are not decoded yet: the start of the file, or a part of a character.
     private var rest: Bytes = []
 
     init(_ named: TextEncoding?) { self.named = named }
 
-    /// `isLast`: no more follows `bytes`.
+    /// Appends `bytes` to `text` as UTF-8. `isLast` marks the end of the file.
     mutating func decode(_ bytes: Bytes, isLast: Bool, into text: inout Bytes) {
         guard problem == nil else { return }
         if encoding == .utf8 {
@@ -106,7 +106,8 @@ struct TextDecoder {
         }
     }
 
-    /// Characters of the bytes 0x80 to 0x9F; 0 for those that have none. The others are those of Unicode.
+    /// The code points of the bytes 0x80 to 0x9F, or 0 if undefined. Other bytes equal their code
+    /// point.
     private static let windowsCharacters: [UInt32] = [
         0x20AC, 0, 0x201A, 0x0192, 0x201E, 0x2026, 0x2020, 0x2021,
         0x02C6, 0x2030, 0x0160, 0x2039, 0x0152, 0, 0x017D, 0,

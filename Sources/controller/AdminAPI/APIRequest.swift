@@ -13,7 +13,7 @@ public protocol APIRequest: Codable, Sendable {
     static var endpoint: Endpoint { get }
     /// Other accepted names of required arguments, each with the name that it stands for.
     static var aliases: [String: String] { get }
-    /// What the audit log records of the request. By default all arguments except `secret`.
+    /// The arguments that the audit log records. By default these are all except `secret`.
     var auditedArguments: [String: JSONValue] { get }
 }
 
@@ -33,22 +33,22 @@ public protocol PlannableRequest: APIRequest {
 /// The name of a call and the policy that the controller applies before it runs the handler.
 public struct Endpoint: Sendable {
     public enum Effect: Sendable {
-        /// Has no lasting effect, and is not audited.
+        /// The call has no lasting effect, and is not audited.
         case reads
-        /// Audited. A dry run is refused.
+        /// The call changes the cluster and is audited. A dry run is refused.
         case changes
-        /// Audited. A dry run returns a plan and changes nothing.
+        /// The call changes the cluster and is audited. A dry run returns a plan instead.
         case plans
     }
 
     public let verb: String
-    /// The minimum role.
+    /// The minimum role that a caller needs.
     public let role: OperatorRole
     public let effect: Effect
     public let summary: String
-    /// Standby controllers respond too, each with its own state.
+    /// Whether standby controllers respond too, each with its own state.
     public let isServedByStandby: Bool
-    /// For Rangekeeper's own programs; not part of the published API.
+    /// Whether the call is only for Rangekeeper's own programs, and left out of the published API.
     public let isInternal: Bool
 
     public init(
@@ -74,7 +74,7 @@ public protocol TimeRangeRequest {
 extension TimeRangeRequest {
     public func includes(_ time: UInt64) -> Bool { time >= since ?? 0 && time < until ?? .max }
 
-    /// Without a `limit`: the last 50 entries, or all since `since`.
+    /// Returns the most entries to send. Without a `limit` that is 50, or `max` if `since` is set.
     public func entryLimit(max: Int) -> Int {
         Swift.max(1, min(limit ?? (since == nil ? 50 : max), max))
     }

@@ -76,7 +76,8 @@ public enum JSONValue: Hashable, Sendable {
 }
 
 extension JSONValue: Codable {
-    /// Decoding recurses, and the controller decodes plans from clients on a small stack.
+    /// The nesting limit. Decoding recurses, and the controller decodes client plans on a small
+    /// stack.
     private static let depthMax = 48
 
     public init(from decoder: any Decoder) throws {
@@ -120,7 +121,7 @@ extension JSONValue: Codable {
 }
 
 extension JSONValue {
-    /// Parses one JSON document; nil when it is none.
+    /// Parses one JSON document, or returns nil if it is invalid.
     public init?(parsing bytes: [UInt8]) {
         guard let value = try? JSONDecoder().decode(JSONValue.self, from: Data(bytes)) else {
             return nil
@@ -128,7 +129,7 @@ extension JSONValue {
         self = value
     }
 
-    /// What `value` is encoded as; null when it cannot be.
+    /// Converts `value` to JSON. The result is null if it cannot be encoded.
     public init(encoding value: some Encodable) {
         self =
             (try? JSONEncoder().encode(value)).flatMap { JSONValue(parsing: [UInt8]($0)) } ?? .null

@@ -7,7 +7,7 @@ import ShardCore
 public struct MetadataBackupState {
     let destination: String
     let lagMillis: UInt64
-    /// It is running and has stored something.
+    /// Whether the backup is running and has stored something.
     let isEstablished: Bool
     let problem: String?
 
@@ -40,9 +40,10 @@ public struct DataBackupState {
     public var summary: DataBackupSummary?
     /// Why the last inspection failed.
     public var problem: String?
-    /// The last inspection before the destination was found empty, in milliseconds since 1970.
+    /// The time of the last inspection before the destination was found empty, in Unix
+    /// milliseconds.
     public var emptiedAfter: UInt64?
-    /// Reported gaps after which a flush found every table restorable.
+    /// The gaps that groups have reported, but after which every table proved to be restorable.
     public var harmlessGaps: [GroupID: LogIndex] = [:]
 
     public init(destination: String, isEncrypted: Bool) {
@@ -59,13 +60,13 @@ public struct DataBackupSummary: Sendable {
     public var bytes: UInt64 = 0
     /// The key ranges that cannot be restored to their current state.
     public var holes: [BackupHole] = []
-    /// Restorable keys that need new pages, so that their deleted records can expire.
+    /// Restorable key ranges that need a new full copy, so that their deleted records can expire.
     public var renewals: [BackupHole] = []
     /// Why some expired objects were not deleted, or nil.
     public var retentionProblem: String?
     /// Describes data that nodes uploaded but this machine cannot find, or nil.
     public var sharingProblem: String?
-    /// Set while objects are in an archive storage class.
+    /// Describes objects that are in an archive storage class and so cannot be read, or nil.
     public var storageClassProblem: String?
     public var placeProblem: String? { sharingProblem ?? storageClassProblem }
     /// Whether more compaction is due than one round performs.

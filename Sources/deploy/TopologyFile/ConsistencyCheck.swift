@@ -5,10 +5,10 @@ import KVBase
 struct ConsistencyCheck {
     let reader: FieldReader
     let topology: Topology
-    /// The top-level fields, for their lines.
+    /// The top-level fields, which supply the line numbers of problems.
     let sections: [String: Field]
 
-    /// `hosts` are in the order of the file.
+    /// Reports all contradictions to `reader`. `hosts` must be in the order of the file.
     func run(_ hosts: [(host: Topology.Host, line: Int)]) {
         // After another mistake, something may be absent only because it could not be read.
         if reader.problems.isEmpty { checkCompleteness(hosts) }

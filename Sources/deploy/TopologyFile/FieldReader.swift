@@ -2,18 +2,18 @@
 import KVBase
 import SettingsCore
 
-/// A key with its value.
+/// A key of a YAML mapping, with its value and line.
 typealias Field = YAMLNode.Entry
 
 /// Reads typed fields. Accessors return nil or nothing for an absent or invalid field.
 final class FieldReader {
     private static let problemsMax = 50
-    /// Other keys may not be empty: that would silently turn off encryption or select the root
-    /// disk.
+    /// The keys that may be empty. Other empty values could silently turn off encryption or select
+    /// the root disk.
     private static let mayBeEmpty = ["zone", "settings", "cluster"] + SettingsDecoder.roles
 
     private(set) var problems: [Problem] = []
-    /// About values that are valid, but may not mean what was intended.
+    /// Warnings about values that are valid, but may not mean what was intended.
     private(set) var warnings: [(line: Int, message: String)] = []
 
     func report(_ kind: Problem.Kind, line: Int, _ message: @autoclosure () -> String) {
@@ -30,7 +30,7 @@ final class FieldReader {
         report(kind, line: field.line, "\(field.key.prefix(80)): \(message())")
     }
 
-    /// `; did you mean "x"?`, or else the choices if they are few.
+    /// Returns a spelling suggestion to append to a message, or else the choices if they are few.
     static func hint(for word: String, among known: [String]) -> String {
         let phrase = Suggestion.phrase(for: String(word.prefix(80)), among: known)
         guard phrase.isEmpty, 1...12 ~= known.count else { return phrase }
@@ -124,7 +124,7 @@ final class FieldReader {
         return nil
     }
 
-    /// The value in canonical form.
+    /// Parses a setting's value, and returns it in canonical form.
     func value(_ field: Field?, as kind: Setting.Kind) -> String? {
         guard let field, let text = text(field) else { return nil }
         do {
@@ -143,7 +143,7 @@ final class FieldReader {
         value(field, as: .integer(1...65_535)).flatMap { UInt16($0) }
     }
 
-    /// One of `names`, which are those of a `noun`.
+    /// Returns the field's text if it is one of `names`. `noun` says in errors what they name.
     func reference(_ field: Field?, to noun: String, among names: [String]) -> String? {
         guard let field, let name = text(field) else { return nil }
         if names.contains(name) { return name }

@@ -24,7 +24,8 @@ struct SettingsDecoder {
         return values
     }
 
-    /// An empty value stands for null, which removes an inherited or generated setting.
+    /// Returns the settings for a role. Null becomes an empty value, which removes an inherited
+    /// setting.
     func daemon(_ role: DaemonRole, _ field: Field?) -> [String: String] {
         var values: [String: String] = [:]
         for (field, setting) in resolve(field, among: SettingsCatalog.settings(of: role)) {
@@ -51,7 +52,7 @@ struct SettingsDecoder {
         return values
     }
 
-    /// A directory or an S3 URL.
+    /// Validates a backup destination, which is a directory or an S3 URL.
     func destination(_ field: Field?) -> String? {
         guard let field, let text = reader.text(field) else { return nil }
         guard text.contains("://") else { return reader.text(field, .directory) }
@@ -107,7 +108,7 @@ struct SettingsDecoder {
         return storable(value, as: setting.name, role, field)
     }
 
-    /// `value`, if the daemon will read it back unchanged from its settings file.
+    /// Returns `value` if the daemon would read it back unchanged from its settings file.
     private func storable(_ value: String, as name: String, _ role: DaemonRole, _ field: Field)
         -> String?
     {
@@ -145,7 +146,7 @@ struct SettingsDecoder {
             : " here; it belongs under \(sections.joined(separator: " or "))"
     }
 
-    /// `log: {level: info}` is `log.level: info`.
+    /// Flattens nested mappings, so that `log: {level: info}` becomes `log.level: info`.
     private func flattened(_ section: Field?, prefix: String) -> [Field] {
         reader.entries(section).flatMap { entry in
             let field = Field(key: prefix + entry.key, line: entry.line, node: entry.node)

@@ -2,15 +2,16 @@
 import Glibc
 import KVBase
 
-/// These values end up in unit names, unit files, the configurations of HAProxy and Prometheus, and
-/// the arguments of ssh. The rules admit only text that is literal in all of them.
+/// The allowed form of a text value. Such values end up in unit files, HAProxy and Prometheus
+/// configurations and ssh arguments, so the rules admit only text that is literal in all of them.
 enum TextRule {
     case any, name, daemonName, user, version, address, endpoint, ssh, directory, variable
 
     /// Whether someone might put a secret there by mistake, which a message must not repeat.
     var mayBeSecret: Bool { self == .any || self == .variable || self == .ssh }
 
-    /// Completes a sentence about `text`. Nil if it is valid.
+    /// Returns why `text` is invalid, as a predicate such as `is not HOST:PORT`, or nil if it is
+    /// valid.
     func violation(by text: String) -> String? {
         let hasControl = text.unicodeScalars.contains {
             [.control, .format, .lineSeparator, .paragraphSeparator].contains(
@@ -46,7 +47,7 @@ enum TextRule {
         }
     }
 
-    /// Whether it has the form `SCHEME://USER:PASSWORD@`.
+    /// Returns whether `text` contains a URL of the form `SCHEME://USER:PASSWORD@`.
     static func containsPassword(_ text: String) -> Bool {
         text.split(separator: "://").dropFirst().contains { rest in
             let authority = rest.prefix { !"?&,".contains($0) }
@@ -100,7 +101,8 @@ enum TextRule {
         return isName ? nil : "is neither an IP address nor a host name"
     }
 
-    /// The directory is handed over to the service user, so it must not be one of the system's.
+    /// Returns why `text` is no valid data directory. The service user will own it, so it must not
+    /// be a system directory.
     private static func directory(_ text: String) -> String? {
         let parts = text.split(separator: "/")
         guard text.hasPrefix("/"), !parts.contains(".."), !parts.contains(".") else {

@@ -10,7 +10,7 @@ struct TopologyDecoder {
 
     private static let hostsMax = 1_000
 
-    /// The result is meaningful only if the reader has found no problems.
+    /// Decodes the file. The result is meaningful only if `reader` has found no problems.
     func topology(_ root: YAMLNode) -> Topology {
         let file = Field(key: "topology", line: root.line, node: root)
         let fields = reader.fields(
@@ -123,7 +123,7 @@ struct TopologyDecoder {
         return nil
     }
 
-    /// A path on the operator's machine.
+    /// Resolves a path on the operator's machine, relative to the topology file or to `~`.
     private func localPath(_ field: Field?) -> String? {
         guard let path = reader.text(field) else { return nil }
         if path.hasPrefix("~/"), let home { return home + path.dropFirst() }

@@ -14,7 +14,7 @@ public struct TopologyError: Error, Equatable, Sendable, CustomStringConvertible
     }
 
     public let path: String
-    /// In the order of their lines.
+    /// The problems, in the order of their lines.
     public let problems: [Problem]
 
     /// One line per problem, in the format of compilers.

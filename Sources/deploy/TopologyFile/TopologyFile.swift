@@ -33,7 +33,7 @@ public enum TopologyFile {
         try parse(Bytes(text.utf8), path: path)
     }
 
-    /// Relative paths in the file are resolved against the directory of `path`.
+    /// Parses a topology file. Relative paths in it are resolved against the directory of `path`.
     public static func parse(_ content: Bytes, path: String, warn: (String) -> Void = { _ in })
         throws(TopologyError) -> Topology
     {

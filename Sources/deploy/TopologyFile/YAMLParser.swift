@@ -6,7 +6,7 @@ import SettingsCore
 struct YAMLNode {
     enum Value {
         case null
-        /// Always text: `no`, `010` and `1.10` stay as they are written.
+        /// A scalar is always text, so `no`, `010` and `1.10` stay as they are written.
         case scalar(String)
         case sequence([YAMLNode])
         case mapping([Entry])
@@ -70,7 +70,8 @@ struct YAMLParser {
         self.input = input
     }
 
-    /// Accepts the same encodings, line endings and pasted spaces as the daemons' settings files.
+    /// Converts the input to plain UTF-8. It accepts the same encodings, line endings and pasted
+    /// spaces as the daemons' settings files.
     private static func normalized(_ content: Bytes) throws(Problem) -> Bytes {
         do {
             return try TextLines.decode(content).flatMap {

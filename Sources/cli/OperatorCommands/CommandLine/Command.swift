@@ -4,14 +4,14 @@ import AdminAPI
 
 /// A flag of a command. Without `value` it is a switch.
 struct Flag {
-    /// Without the dashes.
+    /// The long name, without the leading dashes.
     var name: String
-    /// What its value is called in the help text; nil for a switch.
+    /// The placeholder for the flag's value in the help text, or nil for a switch.
     var value: String?
-    /// One letter, when there is one.
+    /// The one-letter name, as in `-o`.
     var short: Character?
     var help: String
-    /// The values it takes, when they are few; for errors and completion.
+    /// The allowed values, for validation and completion. Empty if any value is allowed.
     var choices: [String] = []
     /// Set for a former name, which help omits: the name under which the handler reads the flag.
     var replacedBy: String?
@@ -27,15 +27,15 @@ struct Flag {
         Flag(name: name, value: nil, short: short, help: help)
     }
 
-    /// `word`: as `--name` or `-n`.
+    /// Returns whether `word` is this flag's `--name` or `-n` form.
     func isCalled(_ word: String) -> Bool {
         word == "--" + name || short.map { word == "-\($0)" } ?? false
     }
 }
 
-/// A positional argument.
+/// A positional argument of a command.
 struct Positional {
-    /// What live values completion offers for it.
+    /// Selects the values that shell completion offers for the argument.
     enum Kind: String {
         case text
         case table
@@ -62,10 +62,10 @@ struct Positional {
 
 /// Describes one command for the parser, the help and completion. `CommandCatalog` lists them all.
 struct Command: Sendable {
-    /// `["table", "create"]`.
+    /// The words of the command's name, such as `["table", "create"]`.
     var path: [String]
     var summary: String
-    /// More sentences for the help text.
+    /// Text that the command's help shows below the summary.
     var details = ""
     var positionals: [Positional] = []
     var flags: [Flag] = []
@@ -75,12 +75,12 @@ struct Command: Sendable {
     var mayContainPassword = false
     /// Advice for a usage error of a command that takes no arguments but was given one.
     var strayArgumentHint: String?
-    /// Its other current names. This and the next three properties are set by `Spellings`.
+    /// The command's other current names. `Spellings` sets this and the next three properties.
     var aliases: [String] = []
     var isShortForm = false
     /// Set for a former name, which help omits: the name of the command that it runs.
     var replacedBy: String?
-    /// The values of flags that a former name stands for.
+    /// Flag values that a former name implies, such as `--scope data` for `data-backup status`.
     var impliedFlags: [String: String] = [:]
     var run: Handler
 
@@ -102,7 +102,7 @@ struct Command: Sendable {
     /// The name for help and messages.
     var currentName: String { replacedBy ?? name }
 
-    /// `currentName`, and the implied flags.
+    /// The words of `currentName`, followed by the implied flags.
     var currentWords: [String] {
         currentName.split(separator: " ").map(String.init)
             + impliedFlags.sorted { $0.key < $1.key }.flatMap { ["--" + $0.key, $0.value] }
@@ -113,7 +113,7 @@ struct Command: Sendable {
 
     var currentFlags: [Flag] { flags.filter { $0.replacedBy == nil } }
 
-    /// `table create NAME`: the words of the synopsis.
+    /// The name and the arguments as help shows them, such as `table create NAME`.
     var synopsis: String {
         let words = positionals.map {
             ($0.isRequired ? $0.name : "[\($0.name)]") + ($0.isRepeated ? "..." : "")

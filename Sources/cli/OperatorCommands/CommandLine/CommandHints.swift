@@ -61,8 +61,8 @@ enum CommandHints {
         (["cas"], "for compare-and-set: kvctl record put TABLE KEY VALUE --if SEQUENCER"),
     ]
 
-    /// For each noun, the commands that act on it but belong to another noun. A list, because the
-    /// verb alone would mislead: `user del` must not suggest deleting a record.
+    /// For each noun, the commands that act on it but belong to another noun. They are listed by
+    /// hand, because matching verbs would mislead: `user del` must not suggest deleting a record.
     static let related: [String: [String]] = [
         "backup": ["table restore", "keys restore", "metadata restore"],
         "cluster": ["load top", "table verify", "backup restore", "metadata recover", "version"],

@@ -4,7 +4,7 @@ import AdminAPI
 import OperatorClient
 
 enum Completion {
-    /// Words that may replace the last of `words`.
+    /// Returns the completions of the last of `words`, which is the word being typed.
     static func candidates(for words: [String], _ commands: [Command]) -> [String] {
         guard let last = words.last else { return [] }
         let before = Array(words.dropLast())
@@ -71,7 +71,7 @@ enum Completion {
         return count
     }
 
-    /// Has a short timeout, so that an unreachable cluster does not block the shell.
+    /// Connects with a short timeout, so that an unreachable cluster does not block the shell.
     private static func cluster(namedBy words: [String], _ command: Command) -> Cluster? {
         var open = command
         open.positionals = []

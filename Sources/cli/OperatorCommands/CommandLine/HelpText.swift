@@ -9,7 +9,7 @@ enum HelpText {
         usage: kvctl NOUN VERB [ARGUMENTS] [FLAGS]
         """
 
-    /// Every command. scripts/manpage.py parses this layout.
+    /// Lists every command, for `help --all`. scripts/manpage.py parses this layout.
     static func fullList(_ commands: [Command]) -> String {
         """
         \(heading)
@@ -101,7 +101,7 @@ enum HelpText {
             })
     }
 
-    /// Two columns. The text of a name that is too long for the first one starts on the next line.
+    /// Lays out names and texts in two columns. After an overlong name, the text starts a new line.
     private static func pairs(_ pairs: [(String, String)]) -> String {
         let width = pairs.map(\.0.count).filter { $0 <= 32 }.max() ?? 32
         let lineBreak = "\n" + String(repeating: " ", count: width + 4)

@@ -6,7 +6,7 @@ import Quantities
 import SettingsCore
 import Synchronization
 
-/// The words a command was called with.
+/// The parsed arguments and flags of one run of a command.
 struct Invocation {
     let command: Command
     private(set) var positionals: [String] = []
@@ -40,7 +40,7 @@ struct Invocation {
         }
     }
 
-    /// `-1` is a value, good or bad: no flag begins with a digit.
+    /// Returns whether `word` is a negative number. It is an argument: no flag begins with a digit.
     private static func isNumber(_ word: String) -> Bool {
         word.dropFirst().first?.isNumber == true
     }
@@ -118,7 +118,7 @@ struct Invocation {
         return duration
     }
 
-    /// A positive `duration`, in seconds.
+    /// Returns the value of `flag`, which must be a positive duration, in seconds.
     func seconds(_ flag: String) throws(Failure) -> Double? { try duration(flag)?.seconds }
 
     /// Prints a warning about the arguments once, however often a command reads them.
@@ -171,7 +171,7 @@ extension Nanoseconds {
 }
 
 extension Quantity {
-    /// In seconds, the distance of a relative time such as `2h`. A bare number is not one.
+    /// Parses a relative time such as `2h` into seconds. Returns nil for a number without a unit.
     static func distance(_ text: String) -> Double? {
         guard text.last?.isLetter == true, let duration = try? DurationText.parseFlag(text),
             duration > .zero

@@ -20,11 +20,11 @@ enum ExitCode: Int32 {
     case interrupted = 130
 }
 
-/// Why a command did not do what it was asked.
+/// The error that ends a command, with its exit code and a message for the operator.
 struct Failure: Error {
     var code: ExitCode
     var message: String
-    /// The cluster has answered that a table does not exist.
+    /// Whether the cause is the cluster's response that a table does not exist.
     private(set) var isMissingTable = false
 
     init(_ code: ExitCode, _ message: String) {

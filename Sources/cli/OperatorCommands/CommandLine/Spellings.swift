@@ -3,7 +3,7 @@
 /// Commands are declared as `NOUN VERB`. A former name keeps its behaviour, exit codes and JSON for
 /// good, and completion still offers it, but help, messages and the manual never show it.
 enum Spellings {
-    /// For each full name.
+    /// The short form of each command that has one, by its full name.
     private static let shortForms = [
         "cluster status": "status", "cluster doctor": "doctor", "shard split": "split",
         "node replace": "replace",
@@ -12,7 +12,7 @@ enum Spellings {
     private struct FormerName: Sendable {
         let name: String
         let current: String
-        /// Restores what the former name did differently.
+        /// Adjusts the current command to behave as it did under the former name.
         let adapt: @Sendable (inout Command) -> Void
 
         init(
@@ -23,7 +23,7 @@ enum Spellings {
         }
     }
 
-    /// Entries are never removed.
+    /// The names of earlier releases. Entries are never removed, because scripts may use them.
     private static let formerNames: [FormerName] = [
         .init("apply", "ops apply"),
         .init("audit", "audit list"),
@@ -86,7 +86,7 @@ enum Spellings {
         "user password": ["keep-old": "beside", "revoke-old": "end-old"],
     ]
 
-    /// The noun whose help answers for `noun`.
+    /// Returns the current name of a noun that may have been renamed.
     static func currentNoun(_ noun: String) -> String { noun == "data-backup" ? "backup" : noun }
 
     /// The former names of the command that is now called `current`.

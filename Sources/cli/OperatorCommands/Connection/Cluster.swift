@@ -9,11 +9,11 @@ import RESP
 /// Sends requests to the cluster that the flags, the environment or a saved context name.
 struct Cluster {
     let controllers: ControllerClient
-    /// Routers known without asking a controller (`host:port` of their Redis protocol).
+    /// The Redis addresses of the routers that are known without asking a controller.
     private let knownRouters: [String]
     /// RPC addresses of nodes, for when no controller can be asked.
     let knownNodes: [String]
-    /// By RPC address, as far as they are known without asking.
+    /// The names of controllers by RPC address, as far as they are known without a request.
     private(set) var controllerNames: [String: String] = [:]
     let timeout: Double
 
@@ -59,8 +59,8 @@ struct Cluster {
         try failing(controllers.document(request, deadline: deadline))
     }
 
-    /// As `call`, for a request that starts an operation. The controller turns it down as unavailable,
-    /// with nothing started, while a group changes its leader. Leader balancing does that at any time.
+    /// Like `call`, but retries twice if the controller answers `unavailable`. It does so, without
+    /// starting the operation, while a group changes its leader, which can happen at any time.
     func callOutlastingElection<Request: APIRequest>(_ request: Request) throws(Failure)
         -> APIReply<Request.Response>
     {
@@ -77,7 +77,7 @@ struct Cluster {
         }
     }
 
-    /// Connects to a router: the first that accepts. Its password comes from where redis-cli has it.
+    /// Connects to the first router that accepts. Like redis-cli, it reads `REDISCLI_AUTH`.
     func router() throws(Failure) -> RouterConnection {
         let password = getenv("REDISCLI_AUTH").map { Bytes(String(cString: $0).utf8) }
         var addresses = knownRouters
@@ -115,5 +115,5 @@ struct Cluster {
     var deadline: Deadline { Deadline(seconds: timeout) }
 }
 
-/// The words of a Redis command.
+/// Converts the words of a Redis command to bytes.
 func redis(_ words: String...) -> [Bytes] { words.map { Bytes($0.utf8) } }

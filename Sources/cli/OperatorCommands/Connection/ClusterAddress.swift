@@ -6,7 +6,7 @@ import OperatorClient
 
 /// Resolves the addresses of a cluster and the client certificate for it.
 enum ClusterAddress {
-    /// The list that a flag or else the environment gives.
+    /// Returns the list of addresses in `flag`, or else in the environment variable.
     static func list(_ flag: String, _ variable: String, _ invocation: Invocation) -> [String] {
         let list = invocation.string(flag) ?? getenv(variable).map { String(cString: $0) } ?? ""
         return list.split { $0 == "," || $0 == " " }.map(String.init)
@@ -49,12 +49,12 @@ enum ClusterAddress {
             """)
     }
 
-    /// The directory that a flag or else the environment gives.
+    /// Returns the directory of the client certificate from `--identity` or `KVCTL_IDENTITY`.
     static func identity(_ invocation: Invocation) -> String? {
         invocation.string("identity") ?? getenv("KVCTL_IDENTITY").map { String(cString: $0) }
     }
 
-    /// Nil: connect anonymously, without TLS.
+    /// Returns the client certificate to use, or nil to connect anonymously without TLS.
     static func clientIdentity(
         _ invocation: Invocation, _ contexts: Contexts
     ) throws(Failure) -> ClientIdentity? {

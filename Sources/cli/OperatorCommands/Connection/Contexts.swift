@@ -7,15 +7,15 @@ struct Contexts: Codable {
     struct Context: Codable {
         /// RPC addresses of the cluster's controllers.
         var controllers: [String]
-        /// Directory of the certificate; left out where none is needed.
+        /// The directory of the client certificate, or nil if the cluster needs none.
         var identity: String?
     }
 
-    /// The default context.
+    /// The name of the default context.
     var current: String?
     var contexts: [String: Context] = [:]
 
-    /// Holds the file and the certificates.
+    /// The configuration directory, which holds `contexts.json` and the certificates.
     static var directory: String {
         if let path = getenv("XDG_CONFIG_HOME"), path.pointee != 0 {
             return String(cString: path) + "/rangekeeper"
@@ -28,7 +28,7 @@ struct Contexts: Codable {
 
     private static var path: String { directory + "/contexts.json" }
 
-    /// Empty where there is no file.
+    /// Reads `contexts.json`. A missing file counts as empty.
     static func read() throws(Failure) -> Contexts {
         guard let data = FileManager.default.contents(atPath: path) else { return Contexts() }
         do { return try JSONDecoder().decode(Contexts.self, from: data) } catch {
@@ -59,8 +59,8 @@ struct Contexts: Codable {
         return known.first { $0 == current } ?? known.first
     }
 
-    /// The one that the command line, the environment or the file itself names; nil when none does. Throws when there is
-    /// none of that name.
+    /// Returns the context that `--context` or `KVCTL_CONTEXT` names, or else the default one.
+    /// Throws if the named context does not exist.
     func chosen(_ invocation: Invocation) throws(Failure) -> (name: String, context: Context)? {
         let named =
             invocation.string("context") ?? getenv("KVCTL_CONTEXT").map { String(cString: $0) }

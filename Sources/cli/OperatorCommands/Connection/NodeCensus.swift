@@ -9,9 +9,9 @@ import Threads
 struct NodeCensus {
     /// The inventories of the nodes that responded.
     private(set) var inventories: [NodeInventory] = []
-    /// Addresses that did not, and why.
+    /// The addresses of the nodes that did not respond, each with the reason.
     private(set) var failures: [(address: String, reason: String)] = []
-    /// Some nodes did not respond because authentication failed on either side.
+    /// Whether some nodes did not respond because authentication failed on either side.
     private(set) var lacksProof = false
     /// A hash of the inventories, which is equal for two rounds that found the same state.
     private var fingerprint = 0

@@ -5,13 +5,14 @@ import OperatorClient
 import RESP
 
 struct TableDescription {
-    /// Never reused within a cluster. Also changes with a swap that is undone.
+    /// The table's ID, which is never reused. It also changes with each swap, even one that is
+    /// undone.
     let id: String
     let hasLeader: Bool
     let keepsConflicts: Bool
-    /// It differs from the tables that Redis commands create.
+    /// Whether the table has other options than those that Redis commands create.
     let hasOptions: Bool
-    /// It is a hash with pages, which the router describes like a table.
+    /// Whether the name is that of a paged hash, which the router describes like a table.
     let isPagedHash: Bool
 
     /// Nil if there is no such table. A hash with pages counts only with `includesHashes`.
@@ -30,7 +31,7 @@ struct TableDescription {
         if isPagedHash, !includesHashes { return nil }
     }
 
-    /// From the reply to KV.DESCRIBE.
+    /// Parses the reply to KV.DESCRIBE.
     init(_ reply: RESPReply) throws(Failure) {
         func field(_ name: String) -> String? { reply.member(name)?.text }
         guard let id = field("id") else {

@@ -3,7 +3,8 @@
 import FoundationEssentials
 
 enum Clock {
-    /// A day, or a time with its zone. The parsers alone would take any text that begins with a day for its midnight.
+    /// Parses an ISO 8601 day, or a time with its zone. The patterns are checked first, because
+    /// Foundation would read any text that begins with a day as that day's midnight.
     static func date(_ text: String) -> Date? {
         let date: Date? =
             if text.wholeMatch(of: /\d{4}-\d\d?-\d\d?/) != nil {
@@ -19,10 +20,10 @@ enum Clock {
         return date.flatMap { (0..<1e12).contains($0.timeIntervalSince1970) ? $0 : nil }
     }
 
-    /// Milliseconds since 1970.
+    /// The current time, in Unix milliseconds.
     static var now: UInt64 { UInt64(max(0, Date.now.timeIntervalSince1970) * 1_000) }
 
-    /// `2026-03-01T12:00:00Z`; `never` for 0.
+    /// Formats Unix milliseconds like `2026-03-01T12:00:00Z`. Nil and 0 become `never`.
     static func text(_ milliseconds: Int?) -> String {
         guard let milliseconds, milliseconds > 0 else { return "never" }
         return Date(timeIntervalSince1970: Double(milliseconds / 1_000)).formatted(.iso8601)

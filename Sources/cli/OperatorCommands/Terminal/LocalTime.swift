@@ -4,11 +4,11 @@ import FoundationEssentials
 import Glibc
 import Quantities
 
-/// A moment in the time zone of this machine.
+/// A point in time, formatted in the time zone of this machine.
 struct LocalTime {
-    /// `2026-03-01, UTC+01:00`.
+    /// The date and zone, such as `2026-03-01, UTC+01:00`.
     let day: String
-    /// `18:30:05`.
+    /// The time of day, such as `18:30:05`.
     let clock: String
 
     init(milliseconds: Int) {
@@ -25,14 +25,15 @@ struct LocalTime {
             .joined(separator: ":")
     }
 
-    /// What `text` names, in milliseconds since 1970; nil when it names no moment before `now`, which is in seconds.
-    /// `yesterday`, `today 18:30`, `18:30` (the last time that it was), `2026-03-01`, `2026-03-01 18:30:05`, `2h` (ago), and
-    /// `2026-03-01T17:30:00Z`, which is in UTC.
+    /// Parses a time up to `now` (Unix seconds) into Unix milliseconds, or returns nil. It accepts
+    /// `yesterday`, `today 18:30`, `18:30` (the most recent one), `2026-03-01`,
+    /// `2026-03-01 18:30:05`, `2h` (ago) and `2026-03-01T17:30:00Z`.
     static func past(_ text: String, now: time_t) -> UInt64? {
         resolve(text, now, isPast: true).flatMap { $0 <= now ? UInt64($0) * 1_000 : nil }
     }
 
-    /// Likewise a moment after `now`: `tomorrow`, `18:30` (the next time that it is), `march` (its first day), `90d` (from now).
+    /// Like `past`, for a time after `now`: `tomorrow`, `18:30` (the next one), `march` (its first
+    /// day) or `90d` (from now).
     static func future(_ text: String, now: time_t) -> UInt64? {
         resolve(text, now, isPast: false).flatMap { $0 > now ? UInt64($0) * 1_000 : nil }
     }
@@ -77,7 +78,7 @@ struct LocalTime {
         "october", "november", "december",
     ]
 
-    /// The first day of the next month of that name, which may be cut to three letters.
+    /// Sets `fields` to the first day of the next month named `word`, which may be abbreviated.
     private static func nextMonth(_ word: Substring, into fields: inout tm) -> Bool {
         let name = word.lowercased()
         guard name.count >= 3, let month = months.firstIndex(where: { $0.hasPrefix(name) }) else {
@@ -121,7 +122,7 @@ struct LocalTime {
         return true
     }
 
-    /// Numbers of so many digits.
+    /// Parses numbers between separators. `digits` gives the exact length of each.
     private static func numbers(
         _ word: Substring, _ separator: Character, _ digits: [Int]
     ) -> [Int32]? {
@@ -135,7 +136,7 @@ struct LocalTime {
 }
 
 extension Invocation {
-    /// The value of `flag` as a moment, in milliseconds since 1970; nil when it was not given.
+    /// Parses `flag` as a time in the past, in Unix milliseconds. Nil if it was not given.
     func pastTime(_ flag: String) throws(Failure) -> UInt64? {
         guard let text = string(flag) else { return nil }
         if let time = LocalTime.past(text, now: time(nil)) { return time }
@@ -144,7 +145,7 @@ extension Invocation {
                 + "18:30', or 2h for two hours ago, not '\(text)'")
     }
 
-    /// Likewise a moment that is still to come.
+    /// Parses `flag` as a time in the future, in Unix milliseconds. Nil if it was not given.
     func futureTime(_ flag: String) throws(Failure) -> UInt64? {
         guard let text = string(flag) else { return nil }
         if let time = LocalTime.future(text, now: time(nil)) { return time }

@@ -3,13 +3,14 @@
 import AdminAPI
 import OperatorClient
 
-/// The standard output of one command. With `-o json` it prints documents as the controller sent them.
+/// The standard output of one command. With `-o json` it prints documents as the controller sent
+/// them. Each method returns `.ok`, so that a command can end by returning its result.
 struct Output {
     let isJSON: Bool
     let palette: Palette
     var write: (String) -> Void = { Terminal.data($0) }
 
-    /// `text` runs only if the output is not JSON.
+    /// Prints `document` with `-o json`, and otherwise the lines that `text` returns.
     @discardableResult
     func print(_ document: JSONValue, _ text: (Palette) -> [String]) -> ExitCode {
         for line in isJSON ? [document.encoded(pretty: true)] : text(palette) { write(line) }

@@ -11,7 +11,7 @@ enum PasswordInput {
     private static let bytesMax = 1_024
     private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
 
-    /// `isNew`: asks twice.
+    /// Reads a password from `--password-file` or the terminal. A new password is asked for twice.
     static func read(
         _ invocation: Invocation, of user: String, isNew: Bool
     ) throws(Failure) -> Bytes {
@@ -54,7 +54,8 @@ enum PasswordInput {
     private static let interrupt: UInt8 = 0x03
     private static let newline: UInt8 = 0x0A
 
-    /// Nothing of what is typed shows. Ctrl-C ends the line as a character, so that the terminal is as it was in any case.
+    /// Reads a line without echo. Ctrl-C arrives as a character, so the terminal is always
+    /// restored.
     static func prompt(_ question: String) throws(Failure) -> Bytes {
         var before = termios()
         tcgetattr(0, &before)

@@ -2,9 +2,10 @@
 
 import KVBase
 
-/// Record keys in the output. Unlike `EscapedText`, it has lowercase digits, which scripts may compare.
+/// Escapes record keys for output. Unlike `EscapedText` it uses lowercase digits, as scripts
+/// expect.
 enum PrintedKey {
-    /// Bytes outside printable ASCII, and the backslash, as `\xNN`.
+    /// Writes the backslash and bytes outside printable ASCII as `\xNN`.
     static func escaped(_ bytes: Bytes) -> String {
         var text = ""
         for byte in bytes {

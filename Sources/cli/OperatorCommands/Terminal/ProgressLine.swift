@@ -1,6 +1,6 @@
 // The line of standard error that shows what a command is doing.
 
-/// Each text replaces the previous one. Nothing is written unless standard error is a terminal.
+/// Shows progress on standard error if that is a terminal. Each text replaces the previous one.
 enum ProgressLine {
     static func show(_ text: String) {
         if Terminal.errorIsTTY { Terminal.redrawMessage(text) }

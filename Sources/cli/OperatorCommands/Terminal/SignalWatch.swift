@@ -2,8 +2,8 @@
 
 import Glibc
 
-/// Holds back the signals that ask to stop, so that they are taken where it suits. Children get
-/// their own, empty mask.
+/// Blocks the stop signals, so that a command handles them at points of its choice. Child processes
+/// get an empty signal mask of their own.
 struct SignalWatch {
     private let signals: sigset_t
 
@@ -15,7 +15,7 @@ struct SignalWatch {
         signals = set
     }
 
-    /// Waits `milliseconds`, less when a signal comes; true when one asks to stop.
+    /// Waits for `milliseconds` or until a signal arrives. Returns true if it is a stop signal.
     func waitForStop(milliseconds: Int) -> Bool {
         var set = signals
         var time = timespec(

@@ -8,7 +8,7 @@ enum Terminal {
     static let inputIsTTY = isatty(0) == 1
     static let errorIsTTY = isatty(2) == 1
 
-    /// Writes a line of data.
+    /// Writes a line to standard output.
     static func data(_ line: String, end: String = "\n") {
         write(Array(TerminalFilter.output(line + end).utf8), to: 1)
     }
@@ -29,11 +29,10 @@ enum Terminal {
         return readLine() == word
     }
 
-    /// Columns of a message that is redrawn: one stays free, so that the cursor has a place on the
-    /// same line.
+    /// The width of a redrawn message. One column stays free, so that the cursor does not wrap.
     static var messageColumns: Int { size(of: 2).columns - 1 }
 
-    /// Writes `line` over the last message of this kind. For when standard error is a terminal.
+    /// Overwrites the current line of standard error, which must be a terminal.
     static func redrawMessage(_ line: String) {
         let cut = TextTable.cut(TerminalFilter.output(line), messageColumns)
         write(Array("\r\(cut)\u{1B}[K".utf8), to: 2)
@@ -56,8 +55,7 @@ enum Terminal {
         }
     }
 
-    /// Shows `lines` from the top of the screen on, as far as they have room there. For when standard
-    /// output is a terminal.
+    /// Redraws the screen with as many of `lines` as fit. Standard output must be a terminal.
     static func redraw(_ lines: [String]) {
         let (columns, rows) = size()
         // Each line is cleared behind its end, so that nothing flickers as a whole.
@@ -81,7 +79,7 @@ enum Terminal {
         return (Int(size.ws_col), Int(size.ws_row))
     }
 
-    /// Writes all of `bytes`. What standard output does not take is noted for `lostOutput`.
+    /// Writes all of `bytes`. An error on standard output is recorded for `lostOutput`.
     private static func write(_ bytes: [UInt8], to descriptor: Int32) {
         var offset = 0
         while offset < bytes.count {
@@ -125,8 +123,7 @@ enum Terminal {
         return Failure(.failure, "cannot write: \(String(cString: strerror(error)))")
     }
 
-    /// All of the file `path`, or of standard input for `-`. More than `bytesMax` is refused with
-    /// `tooLong`.
+    /// Reads a whole file, or standard input for `-`. Throws `tooLong` above `bytesMax`.
     static func read(
         _ path: String, bytesMax: Int, tooLong: Failure
     ) throws(Failure) -> [UInt8] {

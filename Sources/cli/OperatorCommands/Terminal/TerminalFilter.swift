@@ -11,17 +11,17 @@ enum TerminalFilter {
     /// The color sequence with this SGR code, in the form that passes the filter.
     static func style(_ code: String) -> String { "\(marker)[\(code)m" }
 
-    /// `text` as part of one line that is yet to be written.
+    /// Escapes `text` for use within one line. Color markers stay until `output` converts them.
     static func inline(_ text: String) -> String {
         filter(text, keepsLayout: false, escape: marker)
     }
 
-    /// `text` as it is written.
+    /// Escapes `text` for writing, and converts color markers to escape sequences.
     static func output(_ text: String) -> String {
         filter(text, keepsLayout: true, escape: "\u{1B}")
     }
 
-    /// Stored data as it is shown on a terminal.
+    /// Escapes the control characters in stored data, for display on a terminal.
     static func output(raw bytes: Bytes) -> Bytes {
         Bytes(EscapedText.printable(String(decoding: bytes, as: UTF8.self), keepsLayout: true).utf8)
     }

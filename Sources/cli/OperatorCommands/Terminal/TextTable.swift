@@ -8,7 +8,8 @@ struct TextTable {
     struct Column: ExpressibleByStringLiteral {
         var title: String
         var isNumber = false
-        /// A key may have a megabyte: `-o json` has it whole.
+        /// Whether cells are shortened, since a key may be a megabyte long. JSON output has it
+        /// whole.
         var isKey = false
 
         static func text(_ title: String) -> Column { Column(title: title) }
@@ -21,14 +22,13 @@ struct TextTable {
 
     init(_ columns: [Column]) { self.columns = columns }
 
-    /// Precondition: one cell for each column.
+    /// Adds a row, which must have one cell for each column.
     mutating func add(_ cells: [String]) {
         precondition(cells.count == columns.count)
         rows.append(zip(columns, cells).map { Self.plain($0.isKey ? Self.shortened($1) : $1) })
     }
 
-    /// The text of a key with `...` in place of what is too much for a line. Keys that lie side by
-    /// side often begin alike, so the end is kept too.
+    /// Shortens a long key in the middle, because adjacent keys often share a prefix.
     static func shortened(_ key: String) -> String {
         key.utf8.count > 48 ? "\(key.prefix(30))...\(key.suffix(15))" : key
     }
@@ -58,7 +58,7 @@ struct TextTable {
         return [palette.strong(line(header))] + rows.map(line)
     }
 
-    /// Columns that `text` takes on the screen, escape sequences not counted.
+    /// Returns the number of columns that `text` occupies, not counting escape sequences.
     static func width(_ text: String) -> Int {
         var width = 0
         var inEscape = false
@@ -74,7 +74,7 @@ struct TextTable {
         return width
     }
 
-    /// Cuts `line` to `columns`, escape sequences not counted and color ended.
+    /// Truncates `line` to `columns` visible characters, and resets the color after the cut.
     static func cut(_ line: String, _ columns: Int) -> String {
         guard TextTable.width(line) > columns else { return line }
         var out = ""

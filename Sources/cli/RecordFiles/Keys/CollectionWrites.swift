@@ -3,11 +3,12 @@
 import KVBase
 
 public enum CollectionWrites {
-    /// Each element may change another page, and the changes of a transaction are limited.
+    /// The most elements per transaction. Each may change another page, and those changes are
+    /// limited.
     public static let chunkElementsMax = 500
 
-    /// Ends the name under which a large collection is built. With the zero byte it sorts right after the collection's
-    /// own key, so both are in one shard.
+    /// The suffix of the temporary key under which a large collection is built. Its zero byte sorts
+    /// that key right after the collection's own, so both are in one shard.
     public static let stagingSuffix = [0] + KeyWrites.marker
 
     public static func isStaging(_ key: Bytes) -> Bool {
@@ -41,7 +42,8 @@ public enum CollectionWrites {
         }
     }
 
-    /// What follows the last chunk. `isEmpty`: no part of the key had an element.
+    /// Returns the commands that follow the last chunk, which set a stream's counters. `isEmpty`
+    /// says that no part of the key had an element.
     public static func ending(_ content: KeyEntry.Content, of key: Bytes, isEmpty: Bool)
         -> [[Bytes]]
     {

@@ -42,8 +42,8 @@ public struct KeyAssembler {
         return full
     }
 
-    /// The last part; nil if the key has no elements, and so does not exist. A stream exists even then.
-    /// `history`: of a stream, which may have grown since that was read.
+    /// Returns the last part, or nil if the key has no elements and is not a stream. `history`
+    /// holds a stream's counters, which are raised if entries were added since they were read.
     public func finish(history: StreamHistory? = nil) -> KeyEntry? {
         guard case .stream(let items, _) = part.content else {
             return isFirst && part.content.count == 0 ? nil : part

@@ -2,10 +2,11 @@
 
 import KVBase
 
-/// Holds a 64-bit hash of each key, so a scan may return a key twice.
+/// Detects keys that disappear between passes over a server. It holds a 64-bit hash of each key, so
+/// a key that a scan returns twice counts once.
 public struct KeyCensus {
     private struct Record {
-        /// Unix seconds, rounded down, until which the key must exist.
+        /// The time until which the key must exist, in Unix seconds, rounded down.
         var lifetime: UInt32
         var pass: UInt8
         var hasTTL: Bool
@@ -18,14 +19,14 @@ public struct KeyCensus {
 
     public mutating func beginPass() { pass += 1 }
 
-    /// Takes a key, or any part of one.
+    /// Records that the current pass has found a key, or any part of one.
     public mutating func add(_ entry: KeyEntry) {
         // A hash disappears with its last field.
         let fields = entry.fields.lazy.map { $0.expires ?? .max }.max() ?? .max
         add(entry.key, until: min(entry.expires ?? .max, fields), hasTTL: entry.expires != nil)
     }
 
-    /// Takes a key whose TTL is unknown, so that it may disappear at any time.
+    /// Records a key whose TTL is unknown, so that it may disappear at any time.
     public mutating func add(unread key: Bytes) { add(key, until: 0, hasTTL: false) }
 
     /// The number of keys that an earlier pass found and the last one did not, although they had not expired by

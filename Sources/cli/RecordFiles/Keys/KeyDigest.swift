@@ -3,14 +3,14 @@
 import KVBase
 
 public struct KeyDigest: Sendable {
-    /// Raw values are those of `kvctl table import -o json`.
+    /// How a copy differs from the original. The raw values appear in JSON output.
     public enum Difference: String, Sendable {
         case missing, type, value, ttl
     }
 
     public struct Builder {
         private var digest: KeyDigest?
-        /// The elements so far, if they are unordered: a scan may return one twice.
+        /// The hashes of an unordered key's elements so far, since a scan may return one twice.
         private var seen: Set<UInt64> = []
 
         public init() {}
@@ -72,7 +72,7 @@ public struct KeyDigest: Sendable {
         self.expires = expires
     }
 
-    /// Nil if `copy` is equal. `tolerance`: for the key's expiry time, in milliseconds.
+    /// Returns how `copy` differs, or nil. Expiry times may differ by `tolerance` milliseconds.
     public func difference(from copy: KeyDigest?, tolerance: UInt64 = 0) -> Difference? {
         guard let copy else { return .missing }
         guard type == copy.type else { return .type }
@@ -89,7 +89,7 @@ public struct KeyDigest: Sendable {
     }
 }
 
-/// Depends on the order of its arguments.
+/// Combines two hashes into one that depends on their order.
 private func chain(_ first: UInt64, _ second: UInt64) -> UInt64 {
     SeededRandom.mix(SeededRandom.mix(first &+ 1) &+ second)
 }

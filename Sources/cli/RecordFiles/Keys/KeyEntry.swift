@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Raw values are the replies to TYPE.
+/// The type of a Redis key. The raw values are the replies to TYPE.
 public enum KeyType: String, CaseIterable, Sendable {
     case string, hash, list, set, stream
     case sortedSet = "zset"
@@ -24,7 +24,7 @@ public struct KeyEntry: Hashable, Sendable {
 
     public struct ScoredMember: Hashable, Sendable {
         public var member: Bytes
-        /// Never NaN.
+        /// The member's score, which is never NaN.
         public var score: Double
 
         public init(member: Bytes, score: Double) {
@@ -40,15 +40,15 @@ public struct KeyEntry: Hashable, Sendable {
         case list([Bytes])
         case set([Bytes])
         case sortedSet([ScoredMember])
-        /// `history`: only in the last part, and only if it is known.
+        /// A stream has its `history` only in its last part, and only if that is known.
         case stream([StreamItem], history: StreamHistory? = nil)
     }
 
     public var key: Bytes
     public var content: Content
-    /// The same in all parts of a key. Always nil for a table.
+    /// The key's expiry time, which is the same in all of its parts. It is always nil for a table.
     public var expires: UInt64?
-    /// The next entry continues this key.
+    /// Whether the next entry continues this key.
     public var hasMore: Bool
 
     public init(key: Bytes, _ content: Content, expires: UInt64? = nil, hasMore: Bool = false) {
@@ -69,7 +69,8 @@ public struct KeyEntry: Hashable, Sendable {
     /// The size of the key and its content.
     public var byteCount: Int { key.count + content.byteCount }
 
-    /// Without what has expired by `time`; nil if the key no longer exists then. For the first part of a key.
+    /// Returns a key's first part without the fields that expired by `time`, or nil if the key has
+    /// expired.
     public func unexpired(at time: UInt64) -> KeyEntry? {
         guard time <= expires ?? .max else { return nil }
         let left = withoutFields(expiredAt: time)
@@ -113,7 +114,7 @@ extension KeyEntry.Content {
 
     public var isTable: Bool { if case .table = self { true } else { false } }
 
-    /// A list, set, sorted set or stream.
+    /// Whether this is a list, set, sorted set or stream.
     public var isCollection: Bool { type != .string && type != .hash }
 
     /// The number of fields, elements, members or stream entries; 1 for a string.

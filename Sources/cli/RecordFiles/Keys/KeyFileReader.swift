@@ -11,9 +11,9 @@ public struct KeyFileReader {
     private var (start, searched) = (0, 0)
     private var line = 1
     private var isFinished = false
-    /// The part that the next entry must continue.
+    /// The previous entry, if the next one must continue its key.
     private var open: KeyEntry?
-    /// In the parts of the current key.
+    /// The number of elements in all parts of the current key so far.
     private var elementCount = 0
     private var highestID = StreamItem.ID.zero
 
@@ -31,7 +31,7 @@ public struct KeyFileReader {
         isFinished = true
     }
 
-    /// Nil if more bytes are needed or, after `finish`, at the end.
+    /// Returns the next entry. Nil means that more bytes are needed or, after `finish`, the end.
     public mutating func next() throws(FileProblem) -> KeyEntry? {
         while let end = text[searched...].firstIndex(of: 0x0A) {
             let content = Bytes(text[start..<end])
@@ -52,7 +52,7 @@ public struct KeyFileReader {
         return nil
     }
 
-    /// Checks what involves several parts of a key.
+    /// Checks that `entry` is consistent with the earlier parts of its key.
     private mutating func follow(_ entry: KeyEntry) throws(FileProblem) {
         func problem(_ message: String) -> FileProblem { FileProblem(line: line, message: message) }
         let content = entry.content

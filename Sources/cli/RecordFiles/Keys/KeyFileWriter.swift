@@ -2,9 +2,10 @@
 
 import KVBase
 
-/// Counts the entries of a stream across its lines, so that a counter that an import derives is omitted.
+/// Writes the lines of a key file. It counts a stream's entries across lines, so that it can omit
+/// the counters that an import derives by itself.
 public struct KeyFileWriter {
-    /// In the lines of the current key so far.
+    /// The number of elements in the lines of the current key so far.
     private var elementCount = 0
 
     public init() {}

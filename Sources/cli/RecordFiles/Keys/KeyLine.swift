@@ -3,7 +3,8 @@
 import KVBase
 
 public enum KeyLine {
-    /// `earlierElements`: those in the preceding lines of the same key.
+    /// Appends the line for `entry`. `earlierElements` counts those in earlier lines of the same
+    /// key.
     public static func append(_ entry: KeyEntry, earlierElements: Int = 0, to file: inout Bytes) {
         append(#"{"key":"#, entry.key, to: &file)
         switch entry.content {
@@ -37,7 +38,8 @@ public enum KeyLine {
         file.append(0x0A)
     }
 
-    /// Omits the counters if an import arrives at them anyway, because release 0.4 refuses a line that has them.
+    /// Appends a stream's counters. Those that an import derives are omitted, since release 0.4
+    /// refuses them.
     private static func append(_ history: StreamHistory, entryCount: Int, to file: inout Bytes) {
         file += #","lastId":"\#(history.lastID)""#.utf8
         if let id = history.greatestDeletedID, id != .zero {

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Rejects unknown members, because a misspelled `expires` would silently drop a TTL.
+/// Parses one line of a key file. It rejects unknown members, because a misspelled `expires` would
+/// silently drop a TTL.
 struct KeyLineParser {
     private typealias Member = JSONScanner.Member
 
@@ -131,7 +132,7 @@ struct KeyLineParser {
         }
     }
 
-    /// `element` advances its argument past one element.
+    /// Parses an array member. `element` parses one element, and advances the position past it.
     private func array<Element>(
         _ member: Member?, _ name: String, like example: String,
         _ element: (inout Int) throws(FileProblem) -> Element
@@ -153,7 +154,7 @@ struct KeyLineParser {
 
     // MARK: Members
 
-    /// Advances `position` past the object. A null member counts as absent.
+    /// Parses the object at `position` and advances past it. A null member counts as absent.
     private func object(_ names: [Bytes], at position: inout Int) throws(FileProblem) -> [Member?] {
         var scanner = JSONScanner(text, from: position, isLast: false)
         let found: (members: [Member?], others: [Bytes])

@@ -11,8 +11,9 @@ public enum KeyWrites {
     private static let chunkFieldsMax = 1_000
     static let chunkBytesMax = 256 << 10
 
-    /// The transactions that replace a key, in order; most entries need one. For a table, or the first of several parts
-    /// of a hash, the transaction that reserves its key. None for a collection that is too large for one.
+    /// Returns the transactions that replace a key, in order. Most entries need one. For a table,
+    /// or the first of several parts of a hash, that one only reserves the key. A collection that
+    /// is too large for one transaction gets none, and must be built under a temporary key.
     public static func transactions(for entry: KeyEntry) -> [[[Bytes]]] {
         let key = entry.key
         let (delete, mark) = ([word("DEL"), key], [word("HSET"), key, marker, []])
@@ -71,7 +72,8 @@ public enum KeyWrites {
         return chunks
     }
 
-    /// Belongs in every step: if a hash expires between two, the next must not revive it without a TTL.
+    /// Returns the command that sets the TTL. Every step needs it, so that none recreates an
+    /// expired hash without one.
     private static func expiry(of entry: KeyEntry) -> [[Bytes]] {
         entry.expires.map { [[word("PEXPIREAT"), entry.key, word("\($0)")]] } ?? []
     }

@@ -36,15 +36,15 @@ public struct SourceStatus: Sendable {
 
     public struct KeyCount: Equatable, Sendable {
         public var total: Int
-        /// Without a TTL.
+        /// The number of keys without a TTL.
         public var persistent: Int
     }
 
     private let info: [String: String]
     private let hello: [String: String]
 
-    /// `info`: the fields of the sections server, replication, persistence and cluster. `hello`: those of HELLO,
-    /// which every user may send.
+    /// `info` holds the INFO sections server, replication, persistence and cluster. `hello` holds
+    /// the fields of HELLO, which every user may send.
     public init(info: [String: String], hello: [String: String]) {
         self.info = info
         self.hello = hello
@@ -67,12 +67,12 @@ public struct SourceStatus: Sendable {
 
     public var isReplica: Bool { role != nil && role != "master" }
     private var isClusterNode: Bool { info["cluster_enabled"] == "1" || mode == "cluster" }
-    /// Advances with every write and ping that a replica receives.
+    /// The replication offset, which advances with every write and ping that a replica receives.
     public var replicationOffset: String? {
         info["slave_repl_offset"] ?? info["master_repl_offset"]
     }
 
-    /// Nil if this status shows none. Only two of them can show `silentPrimary`.
+    /// The problem that this status shows, if any. Detecting `silentPrimary` needs a second status.
     public var problem: Problem? {
         if mode == "sentinel" { return .sentinel }
         if role == nil { return .unknownRole }

@@ -4,7 +4,7 @@ import KVBase
 
 public struct StreamItem: Hashable, Sendable {
     public struct ID: Hashable, Comparable, Sendable, CustomStringConvertible {
-        /// No entry has it.
+        /// The ID `0-0`, which is below that of every entry.
         public static let zero = ID(0, 0)
 
         public var milliseconds: UInt64
@@ -15,7 +15,7 @@ public struct StreamItem: Hashable, Sendable {
             self.sequence = sequence
         }
 
-        /// From text such as `1700000000000-0`.
+        /// Parses text such as `1700000000000-0`.
         public init?(_ text: String) {
             let parts = text.split(separator: "-", omittingEmptySubsequences: false)
             guard parts.count == 2, let milliseconds = UInt64(parts[0]),
@@ -24,7 +24,7 @@ public struct StreamItem: Hashable, Sendable {
             self.init(milliseconds, sequence)
         }
 
-        /// Nil after the highest ID.
+        /// The following ID, or nil if this is the highest possible one.
         public var next: ID? {
             if sequence < .max { return ID(milliseconds, sequence + 1) }
             return milliseconds < .max ? ID(milliseconds + 1, 0) : nil
@@ -38,7 +38,7 @@ public struct StreamItem: Hashable, Sendable {
     }
 
     public var id: ID
-    /// At least one. They have no TTLs, and names may repeat.
+    /// The entry's fields, of which there is at least one. They have no TTLs, and names may repeat.
     public var fields: [KeyEntry.Field]
 
     public init(id: ID, fields: [KeyEntry.Field]) {

@@ -42,7 +42,7 @@ extension API {
 public struct APITokenView: Codable, Sendable {
     public var name: String
     public var role: String
-    /// In milliseconds since 1970.
+    /// The creation time, in Unix milliseconds.
     public var createdAt: UInt64
     public var expiresAt: Nullable<UInt64>
     public var expired: Bool

@@ -6,7 +6,7 @@ extension API {
     public struct ListAudit: APIRequest, TimeRangeRequest {
         public typealias Response = AuditView
         public static let endpoint = Endpoint("audit", .viewer, .reads, "List audit log entries")
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
@@ -41,7 +41,7 @@ public struct AuditView: Codable, Sendable {
 
 public struct AuditedCommandView: Codable, Sendable {
     public var number: UInt64
-    /// Milliseconds since 1970.
+    /// The time of the request, in Unix milliseconds.
     public var at: UInt64
     /// The caller's name, as reported by the client.
     public var caller: String
@@ -49,7 +49,7 @@ public struct AuditedCommandView: Codable, Sendable {
     public var proven: Nullable<String>
     public var address: String
     public var verb: String
-    /// JSON text, possibly truncated.
+    /// The request's arguments as JSON text, which may be truncated.
     public var arguments: String
     /// `done` (accepted and stored; an operation may still be running), `refused` or `unknown`.
     public var outcome: String

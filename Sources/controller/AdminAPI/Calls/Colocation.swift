@@ -30,7 +30,7 @@ extension API {
         public static let aliases = ["table": "name"]
 
         public var name: String
-        /// `block` or `shard`.
+        /// The scope in which a `MULTI` block is atomic: `block` or `shard`.
         public var transactions: String
 
         public init(name: String, transactions: String) {
@@ -40,17 +40,17 @@ extension API {
     }
 }
 
-/// Why the rules do not spread a table.
+/// Describes a table's membership in a set of tables that are kept in one group.
 public struct ColocationView: Codable, Sendable {
-    /// Equal for tables that stay together.
+    /// The ID of the set, which all of its tables share.
     public var set: UInt32
-    /// The names of these tables, up to 100. Only when one table is described.
+    /// The names of up to 100 tables of the set. Only `table.describe` includes them.
     public var tables: [String]?
     /// Whether an operator declared the set.
     public var declared: Bool
     /// The client whose transaction caused the colocation, or failed last.
     public var client: String?
-    /// Its shards are yet to be moved together.
+    /// Whether the shards of the set are still in different groups.
     public var separated: Bool
 
     public init(set: UInt32, declared: Bool, client: String?, separated: Bool) {

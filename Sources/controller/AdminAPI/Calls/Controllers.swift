@@ -18,7 +18,7 @@ extension API {
             "controller.add", .admin, .changes, "Add a running, empty controller")
 
         public var name: String
-        /// Its RPC address, `HOST:PORT`.
+        /// The new controller's RPC address, as `HOST:PORT`.
         public var address: String
 
         public init(name: String, address: String) {
@@ -44,14 +44,14 @@ extension API {
 public struct ControllersView: Codable, Sendable {
     public var name: String
     public var rpc: String
-    /// Its role in the metadata group, or `empty` if it has not joined one.
+    /// The controller's role in the metadata group, or `empty` if it has not joined one.
     public var role: String
     /// The election term of the metadata group.
     public var term: UInt64
     /// The metadata backend: `embedded` or `etcd`.
     public var form: String
     public var acting: Bool
-    /// Why it cannot become active; nil for a healthy controller.
+    /// Why the controller cannot become active, or nil if it is healthy.
     public var obstacle: String?
     public var leader: Nullable<String>
     public var applied: UInt64

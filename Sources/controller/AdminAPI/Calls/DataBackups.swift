@@ -71,7 +71,7 @@ extension API {
             "data-backup.keep", .operator, .changes,
             "Keep a recovery point beyond the retention period; poll data-backup.job")
 
-        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
         public var at: String
         /// False releases the recovery point.
         public var enabled: Bool?
@@ -98,17 +98,17 @@ extension API {
     }
 }
 
-/// A time of 0 means never.
+/// The lag and health of the data backup. Times are Unix milliseconds, and 0 means never.
 public struct DataBackupStatusView: Codable, Sendable {
     public struct GroupLine: Codable, Sendable {
         public var group: UInt32
-        /// The node that uploads its changes; null while none can.
+        /// The node that uploads the group's changes, or null while none can.
         public var node: Nullable<String>
-        /// More recent changes may be lost if all nodes are lost.
+        /// The age of the oldest change that the backup lacks.
         public var lagMillis: UInt64
         /// Log entries up to this index were lost before they were backed up; 0 for none.
         public var gap: UInt64
-        /// Key ranges without a full copy.
+        /// The number of key ranges that still need a full copy.
         public var pagesDue: UInt32
 
         public init(
@@ -124,7 +124,7 @@ public struct DataBackupStatusView: Codable, Sendable {
 
     public struct NodeLine: Codable, Sendable {
         public var node: String
-        /// Why its uploads fail; otherwise empty.
+        /// Why the node's uploads fail, or empty if they succeed.
         public var problem: String
         public var heldBytes: UInt64
         public var spooledBytes: UInt64
@@ -140,7 +140,7 @@ public struct DataBackupStatusView: Codable, Sendable {
     /// Tables without a current recovery point: changes were lost, or the first copy is pending.
     public struct GapLine: Codable, Sendable {
         public var tables: [String]
-        /// Their latest recovery point; 0 if they have none.
+        /// The latest recovery point of these tables, or 0 if they have none.
         public var since: UInt64
         /// The estimated end of the gap.
         public var until: UInt64
@@ -223,9 +223,9 @@ public struct DataBackupListView: Codable, Sendable {
         public var id: UInt32
         public var partitioning: String
         public var engine: String
-        /// When it was created; 0 if before the backup began.
+        /// When the table was created, or 0 if that was before the backup began.
         public var since: UInt64
-        /// When it was dropped; 0 if it exists.
+        /// When the table was dropped, or 0 if it exists.
         public var until: UInt64
         /// The latest recovery window without a gap; both 0 if there is none.
         public var oldest: UInt64
@@ -248,7 +248,7 @@ public struct DataBackupListView: Codable, Sendable {
 
     /// A recovery point that is exempt from retention.
     public struct KeptLine: Codable, Sendable {
-        /// Its sequencer.
+        /// The recovery point as a sequencer.
         public var moment: String
         public var at: UInt64
         public var note: String
@@ -266,7 +266,7 @@ public struct DataBackupListView: Codable, Sendable {
         /// `flush` or `drop`.
         public var kind: String
         public var at: UInt64
-        /// The recovery point just before it, as a value for `at`.
+        /// The recovery point just before the deletion, as a value for the argument `at`.
         public var point: String
 
         public init(table: String, kind: String, at: UInt64, point: String) {
@@ -283,9 +283,9 @@ public struct DataBackupListView: Codable, Sendable {
     public var bytes: UInt64
     public var tables: [TableLine]
     public var kept: [KeptLine]
-    /// Damaged or missing objects.
+    /// The names of damaged or missing objects.
     public var unusable: [String]
-    /// The latest 1,000, newest first. Absent before 0.5.
+    /// The latest 1,000 flushes and drops, newest first. Absent before 0.5.
     public var deletions: [DeletionLine]?
 
     public init(
@@ -305,11 +305,11 @@ public struct DataBackupListView: Codable, Sendable {
 public struct DataVerificationView: Codable, Sendable {
     public struct TableLine: Codable, Sendable {
         public var name: String
-        /// False if its changes have a break.
+        /// False if some of the table's changes are missing from the backup.
         public var isComplete: Bool
-        /// The latest time to which all of it can be restored; 0 if there is none.
+        /// The latest time to which the whole table can be restored, or 0 if there is none.
         public var latestRestorable: UInt64
-        /// The missing or damaged objects that cause the break, if their names are known.
+        /// The missing or damaged objects that make it incomplete, if their names are known.
         public var objects: [String]
 
         public init(name: String, isComplete: Bool, latestRestorable: UInt64, objects: [String]) {

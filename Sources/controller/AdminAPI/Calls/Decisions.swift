@@ -19,7 +19,7 @@ public struct DecisionView: Codable, Sendable {
     public var shard: UInt32?
     public var operation: UInt32?
     public var check: CheckView?
-    /// Controllers up to 0.3 send none.
+    /// The decision in structured form. Controllers up to release 0.3 omit it.
     public var event: EventView?
 
     public init(
@@ -42,11 +42,11 @@ public struct DecisionView: Codable, Sendable {
 
 public struct CheckView: Codable, Sendable {
     public var id: UInt64
-    /// Imbalances, in thousandths.
+    /// The load imbalance before the decision and, below, after it, in thousandths.
     public var beforePermille: UInt32
     public var expectedPermille: UInt32
     public var measuredPermille: UInt32?
-    /// `pending`, `met`, `missed` or `inconclusive`.
+    /// Whether the prediction held: `pending`, `met`, `missed` or `inconclusive`.
     public var verdict: String
 
     public init(

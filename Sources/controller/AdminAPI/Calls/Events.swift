@@ -21,7 +21,7 @@ extension API {
         public var group: UInt32?
         public var shard: UInt32?
         public var operation: UInt32?
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
@@ -48,7 +48,7 @@ extension API {
         public var group: UInt32?
         public var shard: UInt32?
         public var operation: UInt32?
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
@@ -85,7 +85,7 @@ extension API {
         public var group: UInt32?
         public var shard: UInt32?
         public var operation: UInt32?
-        /// Milliseconds since 1970.
+        /// The point in time to compare with, in Unix milliseconds.
         public var since: UInt64
         public var limit: Int?
 
@@ -96,7 +96,7 @@ extension API {
     }
 }
 
-/// What happened, for programs. docs/reference/events.md lists the types and their fields.
+/// An event in machine-readable form. docs/reference/events.md lists the types and their fields.
 public struct EventView: Codable, Sendable {
     public var type: String
     /// The event's fields, as a JSON object.
@@ -109,7 +109,7 @@ public struct EventView: Codable, Sendable {
 }
 
 public struct TimelineEntryView: Codable, Sendable {
-    /// Milliseconds since 1970.
+    /// The time of the entry's first step, in Unix milliseconds.
     public var at: UInt64
     /// The time of the last step, if that is later.
     public var until: UInt64?
@@ -118,7 +118,7 @@ public struct TimelineEntryView: Codable, Sendable {
     public var text: String
     /// One event per step. Controllers up to release 0.3 send none.
     public var events: [EventView]
-    /// For a finding, an alert or its resolution, from format version 6.
+    /// The objects that a finding, an alert or its resolution concerns. It needs format version 6.
     public var subjects: [SubjectView]?
     public var nodes: [String]
     public var groups: [UInt32]
@@ -149,7 +149,7 @@ public struct TimelineEntryView: Codable, Sendable {
 
 public struct TimelineView: Codable, Sendable {
     public var entries: [TimelineEntryView]
-    /// Earlier entries that the limit cut off.
+    /// The number of earlier entries that the limit cut off.
     public var omitted: Int
     /// Echoes the search terms, which an older controller ignores.
     public var words: String?
@@ -162,7 +162,7 @@ public struct TimelineView: Codable, Sendable {
 }
 
 public struct DifferenceView: Codable, Sendable {
-    /// `setting`, `node`, `table`, `shard` or `replicas`.
+    /// What has changed: `setting`, `node`, `table`, `shard` or `replicas`.
     public var kind: String
     public var what: String
     /// The earlier value, or empty if there was none. `now` follows the same rule.

@@ -8,12 +8,12 @@ extension API {
         public static let endpoint = Endpoint(
             "heat", .viewer, .reads, "Show load by key range over time, to find hot shards")
         public var table: String?
-        /// `requests` (default), `reads`, `writes`, `bytes`, `time` or `slow`.
+        /// The measure: `requests` (default), `reads`, `writes`, `bytes`, `time` or `slow`.
         public var by: String?
         public var node: String?
-        /// A client's name, or the user of an unnamed client.
+        /// Restricts the load to the client of this name, or to the unnamed clients of this user.
         public var name: String?
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         /// The maximum number of rows.
@@ -39,9 +39,9 @@ extension API {
             isServedByStandby: true, isInternal: true)
         /// The cursor from the previous response.
         public var mark: String?
-        /// `node` includes per-node load.
+        /// The value `node` requests the load of each node too.
         public var by: String?
-        /// `client` includes per-client load.
+        /// The value `client` requests the load of each client too.
         public var kind: String?
 
         public init(mark: String? = nil, by: String? = nil, kind: String? = nil) {
@@ -66,12 +66,13 @@ public struct HeatView: Codable, Sendable {
     }
 
     public struct Row: Codable, Sendable {
-        /// Null for the sum of the smaller tables.
+        /// The table's name, or null in the row that sums the smaller tables.
         public var table: Nullable<String>
-        /// Present only if true. The name may have been reused since.
+        /// True if the table was dropped, and otherwise absent. The name may have been reused
+        /// since.
         public var dropped: Bool?
         public var start: String
-        /// Null if unbounded.
+        /// The end of the key range, or null if it is unbounded.
         public var end: Nullable<String>
         /// The total of each column: requests, bytes, microseconds or slow requests.
         public var amounts: [UInt64]
@@ -90,12 +91,12 @@ public struct HeatView: Codable, Sendable {
 
     /// An event shown on the map.
     public struct Mark: Codable, Sendable {
-        /// Milliseconds since 1970.
+        /// The time of the event, in Unix milliseconds.
         public var at: UInt64
         public var column: Int
-        /// Null unless the event concerns exactly one row.
+        /// The index of the row, or null unless the event concerns exactly one.
         public var row: Nullable<Int>
-        /// As in the event log.
+        /// The kind of the event, as in `TimelineEntryView`.
         public var kind: String
         public var text: String
         public var operation: UInt32?
@@ -119,7 +120,7 @@ public struct HeatView: Codable, Sendable {
     }
 
     public var by: String
-    /// The filters that were applied.
+    /// The node and client filters that were applied.
     public var node: String?
     public var client: String?
     /// Caveats about the data.
@@ -128,7 +129,7 @@ public struct HeatView: Codable, Sendable {
     public var stepSeconds: UInt64
     public var columns: [Column]
     public var rows: [Row]
-    /// Oldest first.
+    /// The events to show on the map, oldest first.
     public var marks: [Mark]
     /// The number of earlier events left out.
     public var omitted: Int

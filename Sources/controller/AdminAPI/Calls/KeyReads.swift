@@ -12,11 +12,11 @@ extension API {
 
         /// A glob pattern, as for SCAN.
         public var pattern: String
-        /// As in `PlanTableRestore`.
+        /// The recovery point, in the forms that `PlanTableRestore.at` accepts.
         public var at: String
-        /// From 0 (the default) to 15.
+        /// The Redis database, from 0 (the default) to 15.
         public var database: Int?
-        /// Include `maxDeletedId` and `entriesAdded`, which kvctl 0.4 would refuse.
+        /// Whether streams include `maxDeletedId` and `entriesAdded`, which kvctl 0.4 would refuse.
         public var streamCounters: Bool?
 
         public init(pattern: String, at: String) {
@@ -38,7 +38,7 @@ extension API {
 public struct KeyReadView: Codable, Sendable {
     /// The recovery point as a sequencer, or as it was given if it names a flush or drop.
     public var moment: String
-    /// The caller may not read every key. The others are left out, as in SCAN.
+    /// Whether keys that the caller may not read are left out, as in SCAN.
     public var isRestricted: Bool
 
     public init(moment: String, isRestricted: Bool) {
@@ -47,9 +47,9 @@ public struct KeyReadView: Codable, Sendable {
     }
 }
 
-/// Empty if the next keys are not ready yet.
+/// One page of keys from the data backup. It is empty if the next keys are not ready yet.
 public struct KeyPageView: Codable, Sendable {
-    /// Lines of a key file.
+    /// The keys, in the JSON Lines format of `kvctl keys export`.
     public var lines = ""
     /// Matching tables that are left out because they have options.
     public var omitted: [String] = []

@@ -9,7 +9,8 @@ extension API {
             "node.links", .viewer, .reads,
             "List the round-trip time, packet loss and interruptions between nodes")
 
-        /// All links from and to this node. Without it, the links among at most 16 nodes, those with bad links first.
+        /// Selects all links from and to this node. By default the response covers at most 16
+        /// nodes, preferring those with bad links.
         public var node: String?
 
         public init(node: String? = nil) {
@@ -24,7 +25,7 @@ public struct LinksView: Codable, Sendable {
     public var omittedNodes: Int
     /// The nodes to which bad links are attributed.
     public var faultyNodes: [String]
-    /// Without links that have no recent measurement.
+    /// The links that have a recent measurement.
     public var links: [LinkView]
 
     public init(nodes: [String], omittedNodes: Int, faultyNodes: [String], links: [LinkView]) {
@@ -41,7 +42,7 @@ public struct LinkView: Codable, Sendable {
     public var to: String
     /// `up`, `lossy`, `flapping` or `down`.
     public var state: String
-    /// Absent while the link is down.
+    /// The round-trip time, which is absent while the link is down.
     public var roundTripMicros: UInt64?
     /// Thousandths of the TCP segments of about the last 30 seconds that had to be sent again.
     public var lossPermille: UInt64

@@ -10,7 +10,7 @@ extension API {
             "metadata.migrate", .admin, .plans,
             "Migrate the metadata to or from etcd; poll metadata.home for progress")
 
-        /// `etcd` or `embedded`.
+        /// The new backend: `etcd` or `embedded`.
         public var to: String
         /// The URLs and the key prefix of etcd.
         public var endpoints: [String]?
@@ -37,7 +37,7 @@ extension API {
             "Check that this controller can use a metadata backend", isServedByStandby: true,
             isInternal: true)
 
-        /// `etcd` or `embedded`.
+        /// The backend to check: `etcd` or `embedded`.
         public var to: String
         /// The URLs and the key prefix of etcd.
         public var endpoints: [String]?
@@ -102,7 +102,7 @@ public struct MigrationView: Codable, Sendable {
     public var to: String
     public var phase: String
     public var copied: Int
-    /// The total to copy; 0 until it is known.
+    /// The total number of records to copy, or 0 until it is known.
     public var records: Int
     public var failure: String?
 
@@ -123,10 +123,10 @@ public struct MetadataBackendView: Codable, Sendable {
     public var name: String
     /// The backend in use.
     public var form: String
-    /// The backend in its settings.
+    /// The backend that the controller's settings name.
     public var configured: String
     public var acting: Bool
-    /// Why it cannot become active; nil for a healthy controller.
+    /// Why the controller cannot become active, or nil if it is healthy.
     public var obstacle: String?
     public var cluster: String
     public var revision: UInt64
@@ -134,9 +134,10 @@ public struct MetadataBackendView: Codable, Sendable {
     /// `move` in its stored encoding, in hexadecimal, for other controllers.
     public var moveBytes: String?
     public var migration: MigrationView?
-    /// What to change in its settings; nil if they match the backend.
+    /// What to change in the controller's settings, or nil if they match the backend.
     public var staleness: String?
-    /// The attempt to finalize a format version that its copy has recorded; nil with etcd.
+    /// The last attempt to finalize a format version that this controller has stored. Nil with
+    /// etcd.
     public var marked: UInt64?
 
     public init(
@@ -160,7 +161,7 @@ public struct MetadataBackendView: Codable, Sendable {
 }
 
 public struct PeerCheck: Codable, Sendable {
-    /// The responding controller.
+    /// The name of the responding controller.
     public var name: String
 
     public init(name: String) {

@@ -34,7 +34,7 @@ extension API {
             "backup.show", .viewer, .reads,
             "Summarize backed-up metadata; poll backup.job for the result")
 
-        /// `newest` (the default), `revision:N` or `time:MILLISECONDS`.
+        /// The state to show: `newest` (the default), `revision:N` or `time:MILLISECONDS`.
         public var at: String?
 
         public init(at: String? = nil) {
@@ -80,17 +80,17 @@ extension API {
 /// Slow work on a backup. Unlike an operation, a job does not survive a controller failover.
 public struct BackupJobView<Output: Codable & Sendable>: Codable, Sendable {
     public var job: UInt64
-    /// The call that started it.
+    /// The call that started the job.
     public var verb: String
     /// `running`, `done` or `failed`.
     public var state: String
-    /// Progress, in objects.
+    /// The number of objects processed so far, out of `total`.
     public var done: Int
     public var total: Int
-    /// The error, if it failed.
+    /// The error code, if the job has failed.
     public var code: String?
     public var message: String?
-    /// Present once it is done.
+    /// The job's result, once it is done.
     public var result: Output?
 
     public init(job: UInt64, verb: String, state: String, done: Int, total: Int) {
@@ -102,7 +102,7 @@ public struct BackupJobView<Output: Codable & Sendable>: Codable, Sendable {
     }
 }
 
-/// A time of 0 means never.
+/// The lag and health of the metadata backup. Times are Unix milliseconds, and 0 means never.
 public struct BackupStatusView: Codable, Sendable {
     public var destination: String
     public var revision: UInt64
@@ -150,7 +150,7 @@ public struct BackupSnapshotView: Codable, Sendable {
     public var name: String
     public var revision: UInt64
     public var at: UInt64
-    /// Logs before the next snapshot.
+    /// The number of log objects between this snapshot and the next.
     public var logs: Int
     /// The latest revision that these logs reach.
     public var through: UInt64
@@ -217,7 +217,7 @@ public struct BackupContentsView: Codable, Sendable {
     }
 
     public struct Summary: Codable, Sendable {
-        /// 16 hexadecimal digits.
+        /// The cluster's ID, as 16 hexadecimal digits.
         public var cluster: String
         public var controllerTerm: UInt64
         public var records: Int
@@ -245,9 +245,9 @@ public struct BackupContentsView: Codable, Sendable {
     public var destination: String
     public var revision: UInt64
     public var at: UInt64
-    /// Objects that had to be skipped to rebuild it.
+    /// The damaged objects that were skipped to rebuild this revision.
     public var damaged: [String]
-    /// Why it may not be the state at the requested time.
+    /// Why this revision may not be the state at the requested time.
     public var doubt: String?
     public var summary: Summary
 

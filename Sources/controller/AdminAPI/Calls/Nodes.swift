@@ -16,7 +16,7 @@ extension API {
             "node.weight", .operator, .changes, "Set a node's share of load and replicas")
 
         public var node: String
-        /// From 0 to 100.
+        /// The new weight, from 0 to 100.
         public var weight: Int
 
         public init(node: String, weight: Int) {
@@ -110,7 +110,7 @@ public struct NodeView: Codable, Sendable {
     public var zone: String
     public var rpc: String
     public var admin: String
-    /// Controllers always send these three; a status gathered from the nodes may lack them.
+    /// Controllers always send this and the next two fields. A status from the nodes may lack them.
     public var replicas: Int?
     public var leaders: Int?
     public var heartbeatAgeMillis: UInt64?
@@ -146,7 +146,7 @@ public struct NodeView: Codable, Sendable {
 public struct DiskView: Codable, Sendable {
     public var path: String
     public var state: String
-    /// Equal for directories of a node that share a file system; 0 when it is not known.
+    /// An ID that the node's directories on the same file system share, or 0 if it is unknown.
     public var fileSystem: UInt64
     public var totalBytes: UInt64
     public var freeBytes: UInt64

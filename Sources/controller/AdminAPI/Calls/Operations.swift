@@ -93,7 +93,7 @@ public struct OperationsView: Codable, Sendable {
 }
 
 public struct StartedView: Codable, Sendable {
-    /// Nil when the request left nothing to do.
+    /// The operation, or nil if the request left nothing to do.
     public var operation: OperationView?
 
     public init(operation: OperationView? = nil) {
@@ -109,7 +109,7 @@ public struct OperationView: Codable, Sendable {
     public var origin: String
     public var reason: String
     public var outcome: String
-    /// What is waited for, or why the newest command was refused.
+    /// What the operation is waiting for, or why a node refused its latest command.
     public var note: String
     public var parent: UInt32?
     public var group: UInt32?
@@ -119,9 +119,9 @@ public struct OperationView: Codable, Sendable {
     public var work: WorkView?
     /// Whether the operation waits to be resumed.
     public var paused: Bool
-    /// It is being rolled back, or has been.
+    /// Whether the operation is being rolled back, or has been.
     public var cancelled: Bool
-    /// Bytes to copy; for a backup, bytes to upload and read back.
+    /// The bytes copied so far, out of `bytesTotal`. A backup counts uploads and reading back.
     public var bytesDone: UInt64?
     public var bytesTotal: UInt64?
     public var recordsDone: UInt64?
@@ -129,10 +129,10 @@ public struct OperationView: Codable, Sendable {
     public var bytesPerSecond: Nullable<UInt64> = Nullable(nil)
     public var secondsLeft: Nullable<UInt64> = Nullable(nil)
     public var millisecondsLeft: Nullable<UInt64> = Nullable(nil)
-    /// The copy is slowed down because request latency on its nodes is high.
+    /// Whether the copy is slowed down because request latency on its nodes is high.
     public var throttled: Bool?
     public var percent: Int
-    /// Log entries that the new replica is behind its leader.
+    /// The number of log entries by which the new replica is behind its leader.
     public var lag: UInt64?
     public var startedAt: UInt64
     public var changedAt: UInt64
@@ -140,12 +140,12 @@ public struct OperationView: Codable, Sendable {
     public var formerCopy: FormerCopyView?
     /// Set for table restores and restore drills.
     public var restore: RestoreView?
-    /// The two names of a table swap.
+    /// The names of the two tables, if the operation is a swap.
     public var tables: [String]?
     public var verification: TableVerificationView?
     /// Set if a verification, a restore or a drill has found defects in the data.
     public var findings: DataFindingsView?
-    /// The kvctl command that would undo it now.
+    /// The kvctl command that would undo the operation now.
     public var undo: String?
 
     public init(
@@ -189,7 +189,7 @@ extension OperationView {
 }
 
 public struct RestoreView: Codable, Sendable {
-    /// The name in the backup.
+    /// The name of the table in the backup.
     public var table: String
     /// The name of the restored table.
     public var name: String?
@@ -208,9 +208,9 @@ public struct RestoreView: Codable, Sendable {
 /// The copy of a moved shard that its source group retains.
 public struct FormerCopyView: Codable, Sendable {
     public var group: UInt32
-    /// Wall clock in milliseconds since 1970 at which it is to be deleted.
+    /// When the copy is due to be deleted, in Unix milliseconds.
     public var until: UInt64
-    /// Why it is retained past that time.
+    /// Why the copy is retained past that time, or empty.
     public var note: String
 
     public init(group: UInt32, until: UInt64, note: String) {
@@ -232,7 +232,7 @@ public struct MoveMethodView: Codable, Sendable {
     }
 }
 
-/// What an operation on a shard works on.
+/// The shard and groups that a split, move or merge works on.
 public struct WorkView: Codable, Sendable {
     public var table: String
     public var shard: UInt32
@@ -244,9 +244,9 @@ public struct WorkView: Codable, Sendable {
     public var moving: UInt32?
     public var source: UInt32
     public var target: UInt32?
-    /// The move is being rolled back.
+    /// Whether the move is being rolled back.
     public var turned: Bool
-    /// Absent if nothing moves, and in a cluster in which all moves copy.
+    /// How the records move. Absent if nothing moves, and in a cluster in which all moves copy.
     public var method: MoveMethodView?
 
     public init(

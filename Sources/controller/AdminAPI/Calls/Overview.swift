@@ -13,7 +13,7 @@ extension API {
     }
 }
 
-/// An absent value is unknown.
+/// The summary of the cluster that the console shows. An absent value is unknown.
 public struct OverviewView: Codable, Sendable {
     public struct Liveness: Codable, Sendable {
         public var live: Int
@@ -38,10 +38,10 @@ public struct OverviewView: Codable, Sendable {
     }
 
     public struct Capacity: Codable, Sendable {
-        /// Sums over the nodes that have reported their disks.
+        /// The used and total space, summed over the nodes that have reported their disks.
         public var usedBytes: UInt64
         public var totalBytes: UInt64
-        /// Absent unless usage has been growing.
+        /// The estimated days until the disks are full. Absent unless usage has been growing.
         public var daysUntilFull: UInt64?
 
         public init(usedBytes: UInt64, totalBytes: UInt64) {
@@ -67,7 +67,7 @@ public struct OverviewView: Codable, Sendable {
         /// The requests per second.
         public var requests: Double
         public var errors: Double
-        /// In microseconds; absent without requests.
+        /// The latency percentiles in microseconds. They are absent without requests.
         public var p50: UInt64?
         public var p99: UInt64?
         public var p999: UInt64?
@@ -82,7 +82,7 @@ public struct OverviewView: Codable, Sendable {
         public var name: String
         /// `node`, `router` or `controller`.
         public var kind: String
-        /// As in `status`. Controllers are `active`, `standby` or `down`.
+        /// The state as in `status`. Controllers are `active`, `standby` or `down`.
         public var state: String
         public var zone: String?
         public var version: String?
@@ -100,7 +100,7 @@ public struct OverviewView: Codable, Sendable {
         public var spare: Bool?
         /// The state of its worst disk, if that is `slow`, `full` or `failed`.
         public var diskState: String?
-        /// The code of the first warning or critical finding of `doctor` about it.
+        /// The code of the first warning or critical finding about this member.
         public var finding: String?
 
         public init(name: String, kind: String, state: String) {
@@ -113,7 +113,7 @@ public struct OverviewView: Codable, Sendable {
     /// The setting `cluster.name`, or the start of the cluster id.
     public var name: String
     public var cluster: String
-    /// In Unix milliseconds.
+    /// The controller's clock, in Unix milliseconds.
     public var now: UInt64
     public var nodes: Liveness
     public var routers: Liveness

@@ -12,7 +12,7 @@ extension API {
         public var group: UInt32?
         /// The target node; by default the controller chooses.
         public var with: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
 
         public init(node: String, group: UInt32? = nil, with: String? = nil, chosen: Bool? = nil) {
@@ -30,7 +30,7 @@ extension API {
 
         public var group: UInt32
         public var node: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
 
         public init(group: UInt32, node: String? = nil, chosen: Bool? = nil) {
@@ -47,7 +47,7 @@ extension API {
             "Recover a group from permanent quorum loss; may lose writes")
 
         public var group: UInt32
-        /// The replica to recover from; by default the one with the longest log.
+        /// The node whose replica to recover from. By default it is the one with the longest log.
         public var node: String?
 
         public init(group: UInt32, node: String? = nil) {
@@ -122,11 +122,11 @@ extension API {
 
         public var table: String
         public var shard: UInt32?
-        /// A key, or `hash:N` in a HASH table.
+        /// The split point: a key, or `hash:N` in a HASH table.
         public var at: String?
-        /// A group ID, `new` or `none`; by default the controller chooses.
+        /// The target of one half: a group ID, `new` or `none`. By default the controller chooses.
         public var to: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
         /// Copy the records even if the groups share their disks.
         public var copy: Bool?
@@ -150,9 +150,9 @@ extension API {
             "move", .operator, .plans, "Move a shard to another group")
 
         public var shard: UInt32
-        /// A group ID or `new`; by default the controller chooses.
+        /// The target: a group ID or `new`. By default the controller chooses.
         public var to: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
         /// Copy the records even if the groups share their disks.
         public var copy: Bool?

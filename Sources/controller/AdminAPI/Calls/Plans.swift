@@ -26,7 +26,7 @@ extension API {
 
 /// The response to a dry run, and the input of `apply`.
 public struct PlanDocument: Codable, Sendable {
-    /// Documents of another version are refused.
+    /// The version of the plan format. Documents of another version are refused.
     public static let version = 1
 
     /// The version of this document.
@@ -35,17 +35,17 @@ public struct PlanDocument: Codable, Sendable {
     public var verb: String
     public var arguments: [String: JSONValue]
     public var basis: PlanBasis
-    /// Wall clock in milliseconds since 1970.
+    /// When the plan was made, in Unix milliseconds.
     public var madeAt: UInt64
     public var summary: String
     public var grounds: String?
-    /// What stops working for clients.
+    /// A warning about what the operation would break or put at risk.
     public var warning: String?
-    /// What happens, in order.
+    /// Descriptions of the operation's steps, in order.
     public var steps: [String]
-    /// What clients notice.
+    /// Describes how long client requests are delayed.
     public var pause: String
-    /// Set if a shard changes its group.
+    /// How the records move, if a shard changes its group.
     public var method: MoveMethodView?
     /// Estimated data to copy; null if unknown.
     public var bytes: Nullable<UInt64>
@@ -111,9 +111,9 @@ public struct PlanBasis: Codable, Hashable, Sendable {
 
     public struct GroupState: Codable, Hashable, Sendable {
         public var id: UInt32
-        /// Names of nodes, in order.
+        /// The sorted names of the nodes with a replica.
         public var nodes: [String]
-        /// Only where the plan is about leadership.
+        /// The leader's node. It is recorded only if the plan depends on leadership.
         public var leader: String?
 
         public init(id: UInt32, nodes: [String], leader: String? = nil) {
@@ -125,7 +125,7 @@ public struct PlanBasis: Codable, Hashable, Sendable {
 
     /// A node and disk that was chosen for a replica.
     public struct Place: Codable, Hashable, Sendable {
-        /// The group that gets a replica there; nil for the group to be formed.
+        /// The group that gets the replica, or nil for a group that the plan creates.
         public var group: UInt32?
         public var node: String
         public var disk: UInt8
@@ -150,11 +150,10 @@ public struct PlanBasis: Codable, Hashable, Sendable {
     }
 }
 
-/// What a group or node has before and after.
+/// The load of a group or node before and after a plan is carried out.
 public struct ForecastView: Codable, Sendable {
     public struct Figures: Codable, Sendable {
-        /// Requests per second, for a node those to the groups that it leads. Like the bytes, it is
-        /// null if unknown.
+        /// Requests per second, or null if unknown. For a node it counts the groups that it leads.
         public var operations: Nullable<UInt64>
         public var bytes: Nullable<UInt64>
         /// The number of shards. Set only for groups.
@@ -175,7 +174,7 @@ public struct ForecastView: Codable, Sendable {
         }
     }
 
-    /// Nil for a node, and for a group that is yet to be formed.
+    /// The group's ID. It is nil for a node, and for a group that the plan creates.
     public var group: UInt32?
     public var node: String?
     public var before: Figures
@@ -191,7 +190,7 @@ public struct ForecastView: Codable, Sendable {
 
 public struct ReplacementView: Codable, Sendable {
     public var group: UInt32
-    /// Nil when a replica is added.
+    /// The node of the replaced replica, or nil if a replica is added.
     public var from: String?
     public var to: String
     public var disk: UInt8
@@ -213,7 +212,7 @@ public struct ReplacementView: Codable, Sendable {
     }
 }
 
-/// A rejected candidate.
+/// A node or group that was rejected as a target, with the reason.
 public struct SkippedView: Codable, Sendable {
     public var node: String?
     public var group: UInt32?

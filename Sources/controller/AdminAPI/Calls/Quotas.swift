@@ -15,7 +15,7 @@ extension API {
         public static let endpoint = Endpoint(
             "quota.set", .operator, .changes, "Set the rate limits of a user or table")
 
-        /// `user` or `table`.
+        /// What the quota applies to: `user` or `table`.
         public var kind: String
         public var name: String
         /// Limits per second: a number, a size, or `none`. An omitted limit keeps its value.
@@ -34,7 +34,7 @@ extension API {
         public static let endpoint = Endpoint(
             "quota.remove", .operator, .changes, "Remove the rate limits of a user or table")
 
-        /// `user` or `table`.
+        /// What the quota applies to: `user` or `table`.
         public var kind: String
         public var name: String
 
@@ -53,7 +53,7 @@ public struct QuotasView: Codable, Sendable {
     }
 }
 
-/// All figures are per second, over all routers.
+/// A quota and its usage. All figures are per second, summed over all routers.
 public struct QuotaView: Codable, Sendable {
     public var kind: String
     public var name: String

@@ -11,13 +11,15 @@ extension API {
 
         public var table: String
         public var name: String
-        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. `before-flush` and `before-drop` select the point
-        /// before the table's last flush or drop, and with `:` and one of the other forms the last one up to then.
+        /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        /// `before-flush` and `before-drop` select the point before the table's last flush or drop.
+        /// Followed by `:` and one of the other forms, they select the last one up to that time.
         public var at: String
         /// The key range to restore; `to` is exclusive.
         public var from: String?
         public var to: String?
-        /// No restore will follow, so the objects are read and checked instead of compacted.
+        /// If true, no restore will follow, so the objects are read and checked instead of
+        /// compacted.
         public var dryRun: Bool?
 
         public init(
@@ -39,11 +41,12 @@ extension API {
             "cluster.restore.plan", .viewer, .reads,
             "Plan the restore of a lost cluster; poll data-backup.job for the plan")
 
-        /// 16 hexadecimal digits; needed if the destination holds several clusters.
+        /// The lost cluster's ID in hexadecimal. It is needed if the destination holds several
+        /// clusters.
         public var cluster: String?
         /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. By default the latest recovery points.
         public var at: String?
-        /// No restore will follow. The checks are the same.
+        /// If true, no restore will follow. The checks are the same.
         public var dryRun: Bool?
         /// The data backup, as an absolute path or `s3://` URL; admins only. By default this cluster's destination.
         public var from: String?
@@ -52,7 +55,7 @@ extension API {
         public var tables: String?
         /// Runtime settings that the caller will apply first.
         public var settings: [Setting]?
-        /// No table gets more replicas: 1, 3 or 5.
+        /// The maximum replication factor of the restored tables: 1, 3 or 5.
         public var replicas: Int?
         /// Also restore the changes after a gap.
         public var skipGaps: Bool?
@@ -98,7 +101,7 @@ extension API {
         public struct Entry: Codable, Sendable {
             public var kind: String
             public var name: String
-            /// Covers certificates issued until then, in milliseconds since 1970.
+            /// Certificates issued up to this time, in Unix milliseconds, are revoked.
             public var through: UInt64
         }
 
@@ -127,12 +130,12 @@ extension API {
     }
 }
 
-/// Access to the source of a restore. Never stored, logged or audited.
+/// The credentials and keys for reading a backup. They are never stored, logged or audited.
 public struct RestoreSecrets: Codable, Sendable {
     public var accessKeyId: String?
     public var secretAccessKey: String?
     public var sessionToken: String?
-    /// The lines of the key file.
+    /// The content of the backup's encryption key file.
     public var encryptionKeys: String?
 
     public init() {}
@@ -185,14 +188,15 @@ public struct ClusterRestoreView: Codable, Sendable {
     public var tables: [RestorePlanView]
     /// What the restore would lack. A table that is also in `tables` can be restored in part.
     public var problems: [BackupFindingView]
-    /// The argument `from`; empty without it.
+    /// The request's argument `from`, or empty if it had none.
     public var source = ""
     /// Tables that exist already, and are not changed.
     public var present: [String] = []
     /// Tables that an earlier attempt is still restoring.
     public var running: [RunningRestore] = []
     public var notes: [String] = []
-    /// Collections that a gap divides, up to 512 KiB of them. Absent if there are none, and for callers other than admins.
+    /// Up to 512 KiB of the collections whose changes are partly lost in a gap of the backup.
+    /// Absent if there are none, and for callers other than admins.
     public var incompleteKeys: [IncompleteKey]?
 
     public static let incompleteKeysField = "incompleteKeys"
@@ -200,7 +204,8 @@ public struct ClusterRestoreView: Codable, Sendable {
     public struct IncompleteKey: Codable, Sendable {
         public var table: String
         public var key: String
-        /// `outdated`: it returns as it was before the gap. `missing`: it is left out.
+        /// `outdated` if the key is restored as it was before the gap, or `missing` if it is left
+        /// out.
         public var state: String
 
         public init(table: String, key: String, state: String) {

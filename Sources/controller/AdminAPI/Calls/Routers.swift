@@ -23,7 +23,7 @@ public struct RouterMemberView: Codable, Sendable {
     /// `up`, `down`, or `stopped` after a clean shutdown.
     public var state: String
     public var version: String
-    /// When it entered the state, in Unix milliseconds.
+    /// When the router entered this state, in Unix milliseconds.
     public var since: UInt64
 
     public init(

@@ -27,7 +27,7 @@ public struct RunbookView: Codable, Sendable {
     /// An active finding or alert.
     public struct Case: Codable, Sendable {
         public var code: String
-        /// Absent for alerts.
+        /// The severity of a finding. It is absent for alerts.
         public var severity: String?
         public var text: String
         public var advice: String?
@@ -49,7 +49,7 @@ public struct RunbookView: Codable, Sendable {
         public var example: String?
         /// The arguments of a diagnostic kvctl command. Clients must check that it is read-only before running it.
         public var words: [String]?
-        /// Present for mitigation commands whose progress the controller can tell.
+        /// The progress of a mitigation command, if the controller can determine it.
         public var step: StepView?
 
         public init(kind: String, text: String, comment: String? = nil, words: [String]? = nil) {
@@ -93,7 +93,7 @@ public struct StepView: Codable, Sendable {
     public var state: String
     /// Why the step is needless.
     public var reason: String?
-    /// The operation that is running it.
+    /// The ID of the operation that is carrying out the step.
     public var operation: UInt32?
     /// The request that performs the next step.
     public var verb: String?

@@ -23,7 +23,7 @@ extension API {
         public typealias Plan = SecurityView
         public static let endpoint = Endpoint(
             "security.require", .admin, .plans, "Require authentication on all connections")
-        /// Daemons that may be cut off for lack of a certificate.
+        /// The daemons that may be cut off for lack of a certificate.
         public var without: [String]?
 
         public init(without: [String]? = nil) {
@@ -62,7 +62,7 @@ extension API {
     public struct RotateCA: APIRequest {
         public static let endpoint = Endpoint(
             "certs.rotate", .admin, .changes, "Start a CA rotation")
-        /// `new-seal` also generates a new CA root secret.
+        /// The value `new-seal` also generates a new CA root secret.
         public var to: String?
 
         public init(to: String? = nil) {
@@ -80,11 +80,11 @@ extension API {
     public struct CreateJoinToken: APIRequest {
         public static let endpoint = Endpoint(
             "token.create", .admin, .changes, "Register a join token for a new daemon")
-        /// The token's lifetime.
+        /// The token's lifetime, in seconds.
         public var seconds: Double
-        /// `node`, `router` or `controller`.
+        /// The kind of daemon that may join: `node`, `router` or `controller`.
         public var kind: String
-        /// The only name that may join.
+        /// If set, only the daemon of this name may join.
         public var name: String?
         /// SHA-256 of the token's secret, in hexadecimal.
         public var secret: String
@@ -117,7 +117,7 @@ extension API {
         public static let endpoint = Endpoint(
             "security.keep", .admin, .reads, "Pass the CA root secret to another controller",
             isServedByStandby: true, isInternal: true)
-        /// In hexadecimal.
+        /// The CA root secret, in hexadecimal.
         public var secret: String
 
         public init(secret: String) {
@@ -132,7 +132,7 @@ public struct SecurityView: Codable, Sendable {
     /// Whether daemons connect to each other over mTLS.
     public var dialsSecurely: Bool
     public var summary: String
-    /// The command to run next.
+    /// The kvctl command that the operator should run next.
     public var next: Nullable<String>
     public var authorities: [AuthorityView]
     /// The CA that a rotation would introduce. Absent during a rotation, or without the CA root secret.
@@ -162,9 +162,9 @@ public struct SecurityView: Codable, Sendable {
 
 /// A certificate authority (CA).
 public struct AuthorityView: Codable, Sendable {
-    /// 0 for an external CA.
+    /// The CA's sequence number, or 0 for an external CA.
     public var number: UInt32
-    /// `coming`, `signing` or `leaving`.
+    /// The CA's phase in a rotation: `coming`, `signing` or `leaving`.
     public var phase: String
     /// SHA-256 of the public key, in hexadecimal.
     public var fingerprint: String
@@ -195,10 +195,10 @@ public struct ObstacleView: Codable, Sendable {
 
 /// A peer that connected without authentication.
 public struct StrangerView: Codable, Sendable {
-    /// As reported by the peer.
+    /// The peer's name, as the peer itself reports it.
     public var name: String
     public var host: String
-    /// Milliseconds since 1970.
+    /// When the peer last connected, in Unix milliseconds.
     public var lastSeen: UInt64
 
     public init(name: String, host: String, lastSeen: UInt64) {
@@ -212,7 +212,7 @@ public struct CertificatesView: Codable, Sendable {
     public var authorities: [AuthorityView]
     public var certificates: [CertificateView]
     public var tokens: [JoinTokenView]
-    /// What a CA rotation is waiting for.
+    /// The daemons and users that a CA rotation is waiting for.
     public var missing: [ObstacleView]
 
     public init(
@@ -229,11 +229,12 @@ public struct CertificatesView: Codable, Sendable {
 public struct CertificateView: Codable, Sendable {
     public var kind: String
     public var name: String
-    /// Milliseconds since 1970; null for controllers, which issue their own certificates.
+    /// The issue time in Unix milliseconds. Null for controllers, which issue their own
+    /// certificates.
     public var issuedAt: Nullable<UInt64>
     public var until: Nullable<UInt64>
     public var authority: Nullable<UInt32>
-    /// `good`, `ended`, `revoked`, `none` or `own`.
+    /// `good`, `ended` (expired), `revoked`, `none`, or `own` if it was not issued by the cluster.
     public var state: String
 
     public init(
@@ -250,10 +251,10 @@ public struct CertificateView: Codable, Sendable {
 }
 
 public struct JoinTokenView: Codable, Sendable {
-    /// 16 hexadecimal digits.
+    /// The token's ID, as 16 hexadecimal digits.
     public var number: String
     public var kind: String
-    /// Null allows any unused name.
+    /// The only daemon name that may join, or null to allow any unused name.
     public var name: Nullable<String>
     public var until: UInt64
     public var usedBy: Nullable<String>
@@ -273,9 +274,9 @@ public struct JoinTokenView: Codable, Sendable {
 /// One controller's progress in receiving security changes.
 public struct RootSecretView: Codable, Sendable {
     public var name: String
-    /// The version of its security state.
+    /// The version of the controller's security state.
     public var number: UInt64
-    /// The CAs whose root secret it has.
+    /// The numbers of the CAs whose root secret the controller has.
     public var signs: [UInt32]
 
     public init(name: String, number: UInt64, signs: [UInt32]) {

@@ -12,10 +12,10 @@ extension API {
         public var node: String?
         /// `node` or `router`, for a name that both have. Default: the node.
         public var kind: String?
-        /// Milliseconds since 1970; `until` is exclusive.
+        /// The start of the period, in Unix milliseconds. `until` is exclusive.
         public var since: UInt64?
         public var until: UInt64?
-        /// Adds `daemons` to the series of the cluster.
+        /// If true, the response for the cluster also includes `SeriesView.daemons`.
         public var byDaemon: Bool?
 
         public init(node: String? = nil) {

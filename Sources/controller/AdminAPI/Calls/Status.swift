@@ -17,9 +17,9 @@ extension API {
         public static let endpoint = Endpoint(
             "doctor", .viewer, .reads, "List problems and their remedies")
 
-        /// Only findings with a subject of this name.
+        /// Selects the findings that have a subject of this name.
         public var subject: String?
-        /// At most this many findings of each code. A large outage has one per group and node.
+        /// The most findings to return for each code. A large outage has one per group and node.
         public var limit: Int?
 
         public init() {}
@@ -29,9 +29,9 @@ extension API {
         public typealias Response = GroupsView
         public static let endpoint = Endpoint("groups", .viewer, .reads, "List replication groups")
 
-        /// Only groups with a replica on this node.
+        /// Selects the groups with a replica on this node.
         public var node: String?
-        /// Only groups with a shard of this table.
+        /// Selects the groups with a shard of this table.
         public var table: String?
 
         public init() {}
@@ -68,7 +68,7 @@ public struct StatusView: Codable, Sendable {
     public var health: String?
     public var summary: String?
     public var findings: [String]
-    /// Findings that leave the verdict as it is.
+    /// The findings that do not affect the verdict.
     public var notices: [String]
     /// The progress of an upgrade; null if none is running.
     public var upgrade: Nullable<String>
@@ -112,12 +112,13 @@ public struct ControllerView: Codable, Sendable {
     public var rpc: String
     public var admin: String
     public var acting: Bool
-    /// The term in which it is active; 0 for a standby.
+    /// The term in which the controller is active, or 0 for a standby.
     public var term: UInt64
     /// Its role in the metadata group.
     public var role: String
     public var reachable: Bool
-    /// Entries behind the leader, as the active controller sees it.
+    /// The number of log entries by which it is behind the leader, as the active controller sees
+    /// it.
     public var lag: UInt64
     /// Its membership state, such as joining or leaving.
     public var state: String
@@ -166,11 +167,11 @@ public struct GroupView: Codable, Sendable {
     public var engine: String
     public var state: String
     public var term: UInt64
-    /// Written as null when there is none.
+    /// The name of the leader's node, or null if the group has no leader.
     public var leader: Nullable<String>
-    /// The group holds quorum tables and elects no leader.
+    /// True if the group holds quorum tables and so elects no leader.
     public var leaderless: Bool?
-    /// For quorum tables: enough replicas are live for reads and writes.
+    /// For a group of quorum tables, whether enough replicas are live for reads and writes.
     public var served: Bool?
     /// Requests per second; nil when its leader has not reported them.
     public var reads: UInt32?
@@ -230,7 +231,7 @@ public struct SubjectView: Codable, Sendable {
 
 public struct DoctorView: Codable, Sendable {
     public struct Finding: Codable, Sendable {
-        /// Stable across releases, such as `RK010`.
+        /// The finding's code, such as `RK010`, which is stable across releases.
         public var code: String
         /// `notice`, `warning` or `critical`.
         public var severity: String
@@ -238,7 +239,7 @@ public struct DoctorView: Codable, Sendable {
         public var advice: String
         /// The path of the runbook for this code.
         public var runbook: String
-        /// What it is about, most important first. Absent in 0.3.
+        /// The objects that the finding concerns, most important first. Absent in 0.3.
         public var subjects: [SubjectView]?
         /// When it began, in Unix milliseconds. Absent in 0.3.
         public var since: UInt64?
@@ -271,9 +272,9 @@ public struct DoctorView: Codable, Sendable {
     public var omitted: Int?
     /// `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`. Absent in 0.3, like the next two.
     public var health: String?
-    /// When that state began, in Unix milliseconds.
+    /// When the cluster entered the state in `health`, in Unix milliseconds.
     public var since: UInt64?
-    /// The reason for it, in one line.
+    /// The reason for the state in `health`, in one line.
     public var summary: String?
 
     public init(verdict: String, isWhole: Bool? = nil, findings: [Finding]) {
@@ -289,7 +290,7 @@ public struct TopView: Codable, Sendable {
         /// Requests per second to its busy shards.
         public var reads: UInt64
         public var writes: UInt64
-        /// Its share of the CPU cost of all requests, on all replicas. Controllers before 0.5 omit it, here and below.
+        /// The table's share of the CPU cost of all requests, on all replicas. Absent before 0.5.
         public var costPercent: UInt8?
 
         public init(name: String, reads: UInt64, writes: UInt64) {
@@ -339,7 +340,7 @@ public struct TopView: Codable, Sendable {
         /// The key with the largest share of the requests, when that is a tenth or more.
         public var hottest: String?
         public var hottestPercent: UInt8?
-        /// The key that halves the load.
+        /// The split key that would halve the shard's load.
         public var median: String?
         public var costPercent: UInt8?
 
@@ -363,7 +364,7 @@ public struct TopView: Codable, Sendable {
         }
     }
 
-    /// Costliest first.
+    /// The tables with requests. Each list is sorted by descending CPU cost.
     public var tables: [TableLine]
     public var groups: [GroupLine]
     public var shards: [ShardLine]

@@ -8,11 +8,12 @@ extension API {
         public static let endpoint = Endpoint("tables", .viewer, .reads, "List tables")
 
         public var name: String?
-        /// Only tables whose name contains this, ignoring case.
+        /// Selects the tables whose name contains this text, ignoring case.
         public var search: String?
-        /// `name`, or in descending order `bytes`, `requests` or `shards`. By default, oldest first.
+        /// The sort key: `name`, or descending `bytes`, `requests` or `shards`. The default is by
+        /// age.
         public var sort: String?
-        /// Entries to skip, and the most to return; all by default.
+        /// The number of entries to skip. `limit` is the most to return, by default all.
         public var offset: Int?
         public var limit: Int?
 
@@ -25,9 +26,9 @@ extension API {
             "shards", .viewer, .reads, "List the shards of one table or of all tables")
 
         public var table: String?
-        /// `key` (the default), or in descending order `bytes` or `requests`.
+        /// The sort key: `key` (the default), or descending `bytes` or `requests`.
         public var sort: String?
-        /// Entries to skip, and the most to return; all by default.
+        /// The number of entries to skip. `limit` is the most to return, by default all.
         public var offset: Int?
         public var limit: Int?
 
@@ -66,13 +67,13 @@ extension API {
         /// Keys at which a RANGE table is pre-split.
         public var splits: [String]?
         public var ifMissing: Bool?
-        /// `leader`, `majority` (default) or `all`.
+        /// The replicas that must acknowledge a write: `leader`, `majority` (default) or `all`.
         public var acks: String?
         /// `leader` (default) or `quorum`. The remaining arguments apply to quorum tables.
         public var consistency: String?
         public var write: Int?
         public var read: Int?
-        /// `last` (default) or `keep`.
+        /// How concurrent writes are resolved: `last` (default) wins, or `keep` all versions.
         public var conflicts: String?
         public var sloppy: Bool?
         public var weak: Bool?
@@ -162,7 +163,7 @@ public struct TableView: Codable, Sendable {
     public var records: UInt64
     /// The replicas that must acknowledge a write: `leader`, `majority` or `all`.
     public var acks: String
-    /// Set for quorum tables.
+    /// The options of a quorum table. It is absent for other tables.
     public var quorum: QuorumView?
     /// Requests per second to its busy shards.
     public var reads: UInt64
@@ -201,10 +202,10 @@ public struct QuorumView: Codable, Sendable {
     /// The write quorum and the read quorum.
     public var write: Int
     public var read: Int
-    /// `last` or `keep`.
+    /// How concurrent writes are resolved: the `last` one wins, or `keep` all versions.
     public var conflicts: String
     public var sloppy: Bool
-    /// Reads may miss acknowledged writes.
+    /// Whether reads may miss acknowledged writes.
     public var weak: Bool
 
     public init(write: Int, read: Int, conflicts: String, sloppy: Bool, weak: Bool) {
@@ -216,7 +217,7 @@ public struct QuorumView: Codable, Sendable {
     }
 }
 
-/// A count in a list of tables; the shards themselves when one table is described.
+/// A table's shards: only their count in a list of tables, and all of them in `table.describe`.
 public enum TableShards: Codable, Sendable {
     case count(Int)
     case list([ShardView])
@@ -237,7 +238,7 @@ public enum TableShards: Codable, Sendable {
         }
     }
 
-    /// Empty in a list of tables.
+    /// The shards, or none if only their count was sent.
     public var elements: [ShardView] { if case .list(let list) = self { list } else { [] } }
 
     public func encode(to encoder: any Encoder) throws {
@@ -264,12 +265,12 @@ public struct ShardView: Codable, Sendable {
     public var id: UInt32
     public var table: String
     public var start: String
-    /// Written as null when the shard has no end.
+    /// The exclusive end key, or null for the table's last shard.
     public var end: Nullable<String>
     public var group: UInt32
     public var state: String
     public var epoch: UInt32
-    /// As last counted, or estimated after a split or merge; null before the first count.
+    /// The size as last counted, or estimated after a split or merge. Null before the first count.
     public var bytes: Nullable<UInt64>
     public var records: Nullable<UInt64>
     /// Requests per second; nil when its group's leader has not reported any load.

@@ -16,7 +16,7 @@ extension API {
             "upgrade.finish", .operator, .changes,
             "Finalize the next format version; rollback becomes impossible")
 
-        /// Stopped daemons not to wait for.
+        /// The names of stopped daemons that the upgrade should not wait for.
         public var without: [String]?
 
         public init(without: [String]? = nil) {
@@ -58,7 +58,7 @@ public struct UpgradeView: Codable, Sendable {
     public var summary: String
     /// The finalized format version.
     public var level: UInt8
-    /// Null if this controller supports no later version.
+    /// The next format version, or null if this controller supports no later one.
     public var next: Nullable<UInt8>
     /// `mixed`, `waiting`, `held`, `closing` or `done`.
     public var phase: String

@@ -17,9 +17,9 @@ extension API {
         public typealias Response = SlowRequestsView
         public static let endpoint = Endpoint("slow", .viewer, .reads, "List slow requests")
         public var table: String?
-        /// A client's name, or else its user, or else its address.
+        /// Selects the requests of a client by its name, or else its user, or else its address.
         public var name: String?
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
@@ -33,10 +33,10 @@ extension API {
 public struct WhoView: Codable, Sendable {
     public struct Table: Codable, Sendable {
         public var name: String
-        /// Shares of all request processing time.
+        /// The table's share of all request processing time, on routers and on nodes.
         public var routersPercent: Double
         public var nodesPercent: Double
-        /// Per second.
+        /// The request rate. This and the following figures are per second.
         public var operations: Double
         public var records: Double
         public var receivedBytes: Double
@@ -60,12 +60,12 @@ public struct WhoView: Codable, Sendable {
         public var name: String
         public var user: String
         public var address: String
-        /// The tables that it uses most.
+        /// The tables that the client uses most.
         public var tables: [String]
-        /// Shares of all request processing time.
+        /// The client's share of all request processing time, on routers and on nodes.
         public var routersPercent: Double
         public var nodesPercent: Double
-        /// Per second.
+        /// The request rate. This and the following figures are per second.
         public var operations: Double
         public var records: Double
         public var receivedBytes: Double
@@ -91,11 +91,13 @@ public struct WhoView: Codable, Sendable {
 
     /// A command or script that nodes evaluate.
     public struct Command: Codable, Sendable {
-        /// `script` and its SHA-1 digest for a script, and `(scan)` for the pages of all scans and counts.
+        /// The command's name. A script is `script` and its SHA-1 digest, and all scans are
+        /// `(scan)`.
         public var name: String
         /// The share of all request processing time.
         public var nodesPercent: Double = 0
-        /// Per second. An abort is a call that exceeded a limit and was rolled back.
+        /// Calls, errors and aborts per second. An aborted call exceeded a limit and was rolled
+        /// back.
         public var calls: Double = 0
         public var errors: Double = 0
         public var aborts: Double = 0
@@ -105,16 +107,16 @@ public struct WhoView: Codable, Sendable {
         public init(name: String) { self.name = name }
     }
 
-    /// A Redis key, or a table.
+    /// The size and growth of a large Redis key or table.
     public struct Key: Codable, Sendable {
         public var database: Int
-        /// Its first 128 bytes, with `\xNN` for those that are not printable ASCII.
+        /// The key's first 128 bytes, with `\xNN` for those that are not printable ASCII.
         public var key: String
-        /// As TYPE reports it, or `table`.
+        /// The key's type as TYPE reports it, or `table`.
         public var type: String
-        /// Uncompressed, on one replica.
+        /// The uncompressed size on one replica.
         public var bytes: Int
-        /// Per second, and negative if it shrinks. Null until it was measured twice.
+        /// The growth per second, which may be negative. Null until the size was measured twice.
         public var growthBytes: Nullable<Int>
 
         public init(database: Int, key: String, type: String, bytes: Int, growthBytes: Int?) {
@@ -126,11 +128,11 @@ public struct WhoView: Codable, Sendable {
         }
     }
 
-    /// The period covered.
+    /// The length of the period that the figures cover.
     public var seconds: Double
-    /// Per second, over all tables.
+    /// The requests per second, over all tables.
     public var operations: Double
-    /// Null if no router reports latency and errors.
+    /// The latency and errors of responses, or null if no router reports them.
     public var answers: Nullable<ResponseStatisticsView>
     public var tables: [Table]
     public var clients: [Client]
@@ -156,7 +158,7 @@ public struct WhoView: Codable, Sendable {
 }
 
 public struct ResponseStatisticsView: Codable, Sendable {
-    /// Five minutes with slow or failed requests.
+    /// A period of five minutes that had slow or failed requests.
     public struct Interval: Codable, Sendable {
         /// The start, in milliseconds since 1970.
         public var at: Int
@@ -203,7 +205,7 @@ public struct SkippedDaemonView: Codable, Sendable {
 }
 
 public struct SlowRequestsView: Codable, Sendable {
-    /// Oldest first.
+    /// The slow requests, oldest first.
     public var requests: [SlowRequestView]
     public var without: [SkippedDaemonView]?
 
@@ -216,7 +218,7 @@ public struct SlowRequestsView: Codable, Sendable {
 /// An entry of a router's `/debug/slow` page, plus the router's name.
 public struct SlowRequestView: Codable, Sendable {
     public struct Attempt: Codable, Sendable {
-        /// Null while no node was available.
+        /// The node that was tried, or null for a wait while no node was available.
         public var node: Nullable<String>
         public var tookMillis: Int
         public var reason: Nullable<String>
@@ -233,12 +235,12 @@ public struct SlowRequestView: Codable, Sendable {
         }
     }
 
-    /// When it ended, in milliseconds since 1970.
+    /// When the request ended, in Unix milliseconds.
     public var at: Int
     public var tookMillis: Int
     public var command: String
     public var result: String
-    /// Empty for plain Redis keys.
+    /// The table's name, or empty for plain Redis keys.
     public var table: String
     public var key: String
     public var bytes: Int

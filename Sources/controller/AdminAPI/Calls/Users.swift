@@ -73,7 +73,7 @@ public struct UserView: Codable, Sendable {
 
     public var name: String
     public var enabled: Bool
-    /// Null for a user with data access only.
+    /// The user's role in administration, or null for a user with data access only.
     public var role: Nullable<String>
     public var rules: [Rule]
     /// The number of valid passwords.

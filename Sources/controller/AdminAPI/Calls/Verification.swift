@@ -9,7 +9,7 @@ extension API {
             "verify", .operator, .changes,
             "Compare the replicas of live tables, and check their collections")
 
-        /// By default all tables, except quorum tables.
+        /// The table to verify. By default all tables are verified, except quorum tables.
         public var table: String?
 
         public init(table: String? = nil) {
@@ -20,12 +20,12 @@ extension API {
 
 /// What a verification of tables has covered so far.
 public struct TableVerificationView: Codable, Sendable {
-    /// Absent for all tables.
+    /// The table's name, or nil if all tables are verified.
     public var table: String?
     public var shards: UInt64
     public var records: UInt64
     public var collections: UInt64
-    /// Shards of which some replica was unavailable, and was not compared.
+    /// The number of shards of which some replica was unavailable and was not compared.
     public var partialShards: UInt64
 
     public init(
@@ -39,7 +39,8 @@ public struct TableVerificationView: Codable, Sendable {
     }
 }
 
-/// The counts are complete. The lists are bounded, and empty in `ops.list`.
+/// The defects found in the data. The counts are exact. The lists are bounded, and empty in
+/// `ops.list`.
 public struct DataFindingsView: Codable, Sendable {
     public var damagedKeyCount: UInt64
     public var damagedKeys: [DamagedKeyView]
@@ -61,7 +62,7 @@ public struct DamagedKeyView: Codable, Sendable {
     public var table: String
     /// The Redis database that the table holds.
     public var database: Int?
-    /// With `\xNN` escapes. A key above 256 bytes is truncated, and ends with `...`.
+    /// The key, with `\xNN` escapes. Above 256 bytes it is truncated, and ends with `...`.
     public var key: String
     public var problem: String
 
@@ -77,7 +78,8 @@ public struct DivergentShardView: Codable, Sendable {
     public var table: String
     public var shard: UInt32
     public var group: UInt32
-    /// The nodes whose replicas differ from the majority. Without one, all that were compared.
+    /// The nodes whose replicas differ from the majority or, without a majority, all compared
+    /// nodes.
     public var nodes: [String]
     public var hasMajority: Bool
     public var advice: String

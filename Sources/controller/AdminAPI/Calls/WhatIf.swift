@@ -16,10 +16,10 @@ extension API {
 public struct ClusterCopyView: Codable, Sendable {
     /// A `ClusterCopy`, compressed with Zstandard, in Base64.
     public var copy: String
-    /// Its uncompressed size.
+    /// The uncompressed size of `copy`.
     public var bytes: Int
     public var controllers: [String]
-    /// The active controller, and the reachable ones.
+    /// The name of the active controller. `live` lists the reachable ones.
     public var acting: String
     public var live: [String]
     /// The number of controllers needed to elect an active one.

@@ -2,23 +2,25 @@
 
 import KVBase
 
-/// Applies to each string and each list within an argument. Members of a nested object have limits of their own.
+/// The size limit of an API argument. It applies to each string and each list within the argument.
+/// Members of a nested object have limits of their own.
 struct ArgumentLimit: Equatable, Sendable {
     /// The most bytes of a string, in UTF-8.
     var bytes: Int?
-    /// Elements of a list, or members of a free-form object.
+    /// The most elements of a list, or members of a free-form object.
     var items: Int?
 
-    /// Names, addresses, paths, times and keywords.
+    /// The limit for names, addresses, paths, times and keywords.
     private static let text = ArgumentLimit(bytes: 4 << 10)
-    /// Values of settings, and URLs with options.
+    /// The limit for values of settings, and for URLs with options.
     private static let longText = ArgumentLimit(bytes: 64 << 10)
     private static let secret = ArgumentLimit(bytes: 1 << 20)
-    /// When a key is escaped, each of its bytes takes up to four.
+    /// The limit for an escaped key, in which each byte takes up to four.
     private static let key = ArgumentLimit(bytes: 4 * Limits.keyBytesMax + 1_024)
     private static let names = ArgumentLimit(bytes: text.bytes, items: 4_096)
     private static let perTable = ArgumentLimit(items: 2 * Limits.tablesMax)
-    /// Encoded metadata, which grows with the cluster. Only kvctl and controllers send it.
+    /// The limit for encoded metadata, which grows with the cluster. Only kvctl and controllers
+    /// send it.
     private static let metadata = ArgumentLimit(bytes: Limits.frameBytesMax)
 
     /// An argument has the same limit in every call, except for those in `exceptions`.

@@ -6,7 +6,7 @@ public struct PublishedCall: Sendable {
     public let endpoint: Endpoint
     let request: Schema
     let response: Schema
-    /// The response to a dry run; nil if the call has none.
+    /// The schema of the response to a dry run, or nil if the call has no dry run.
     let plan: Schema?
 
     /// Throws if the schema of one of its types cannot be derived, or if an argument has no limit.
@@ -21,7 +21,7 @@ public struct PublishedCall: Sendable {
         request = .object(name: endpoint.verb, arguments)
     }
 
-    /// Its response may name an operation that continues in the background.
+    /// Whether the response may name an operation that continues in the background.
     public var startsOperation: Bool {
         endpoint.effect != .reads
             && response.properties["operation"]?.schema.properties["id"] != nil
@@ -41,7 +41,8 @@ public struct PublishedCall: Sendable {
         return arguments
     }
 
-    /// Valid JSON has one colon outside strings for each object member.
+    /// Counts object members, including duplicates: valid JSON has one colon outside strings for
+    /// each.
     private static func memberCount(in json: Bytes) -> Int {
         var (count, isInString, isEscaped) = (0, false, false)
         for byte in json {

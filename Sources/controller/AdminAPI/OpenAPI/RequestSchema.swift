@@ -59,7 +59,7 @@ extension Schema {
         return self
     }
 
-    /// Counts the elements of a list before it reads any of them.
+    /// Throws if `value` exceeds its limit. A list's length is checked before any element is read.
     fileprivate func check(
         _ value: any Decoder, within limit: ArgumentLimit?, _ name: String, depth: Int
     ) throws(DatabaseError) {

@@ -6,7 +6,7 @@ indirect enum Schema: Equatable, Sendable {
     struct Property: Equatable, Sendable {
         var schema: Schema
         var isRequired: Bool
-        /// Set only in requests, where `RequestSchema` enforces it.
+        /// The size limit. It is set only in requests, where `RequestSchema` enforces it.
         var limit: ArgumentLimit?
     }
 
@@ -17,7 +17,7 @@ indirect enum Schema: Equatable, Sendable {
     case array(Schema)
     case map(Schema)
     case object(name: String, [String: Property])
-    /// The enclosing object of this name, in a recursive type.
+    /// A reference to the enclosing object of this name, in a recursive type.
     case reference(String)
 
     var properties: [String: Property] {
@@ -26,10 +26,11 @@ indirect enum Schema: Equatable, Sendable {
 
     // MARK: Validation
 
-    /// Keeps free-form arguments far below the nesting at which `JSONEncoder` fails.
+    /// The nesting limit of free-form arguments, far below the depth at which `JSONEncoder` fails.
     static let depthMax = 32
 
-    /// Stricter than decoding: an unknown or null argument is an error, because ignoring it changes what a call does.
+    /// Throws unless `value` matches the schema. Unlike decoding, it rejects an unknown or null
+    /// argument, because ignoring one would change what a call does.
     func validate(_ value: JSONValue, at path: [String] = []) throws(DatabaseError) {
         func invalid(_ path: [String], _ problem: String) -> DatabaseError {
             let name = path.joined(separator: ".").prefix(128)
@@ -90,7 +91,8 @@ indirect enum Schema: Equatable, Sendable {
 
     // MARK: JSON Schema
 
-    /// Objects of requests are inline and closed. Those of responses go into `components`, and may gain fields.
+    /// Returns the JSON Schema. Objects of requests are inline and allow no other fields. Those of
+    /// responses go into `components`, and may gain fields.
     func json(isRequest: Bool, limit: ArgumentLimit? = nil, components: inout [String: JSONValue])
         -> JSONValue
     {

@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// A type that is not decoded from a fixed set of keys.
+/// A type that supplies its own schema, because it is not decoded from a fixed set of keys.
 protocol CustomSchema {
-    /// Any value, so that the enclosing type can finish decoding.
+    /// An arbitrary value of the type, so that the enclosing type can finish decoding.
     static var placeholder: Self { get }
 
     static func schema(in decoder: SchemaDecoder) throws -> Schema
@@ -45,7 +45,7 @@ final class SchemaDecoder: Decoder {
         (Value.zero, .integer(min: Int64(clamping: Value.min), max: UInt64(clamping: Value.max)))
     }
 
-    /// Includes enclosing types and generic arguments, so that it is unique.
+    /// Returns a type's unique schema name, which includes enclosing types and generic arguments.
     private static func name(of type: Any.Type) -> String {
         String(reflecting: type).split { !$0.isLetter && !$0.isNumber }
             .filter { !["AdminAPI", "API", "Swift"].contains($0) }.joined(separator: ".")
@@ -72,7 +72,7 @@ final class SchemaDecoder: Decoder {
 
         func contains(_ key: Key) -> Bool { true }
 
-        /// Every `decodeIfPresent` asks this before it decodes.
+        /// Records the key as optional, since only `decodeIfPresent` calls this.
         func decodeNil(forKey key: Key) -> Bool {
             decoder.optionalKeys.insert(key.stringValue)
             return false

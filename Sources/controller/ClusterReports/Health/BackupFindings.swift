@@ -99,7 +99,8 @@ extension ClusterViews {
             advice: "no action needed: a new full backup should finish by \(time(gap.until))")
     }
 
-    /// `state` is nil if the active controller has no data backup configured.
+    /// Reports a data backup that the controller cannot maintain. `state` is nil if it has none
+    /// configured.
     func dataBackupMaintenanceFinding(_ state: DataBackupState?) -> Finding? {
         guard controller.isActive else { return nil }
         guard let state else {

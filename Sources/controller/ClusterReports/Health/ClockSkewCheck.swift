@@ -7,7 +7,7 @@ public struct ClockSkewCheck {
     private let offsets: [Subject: Int64]
     private let bound: Nanoseconds
 
-    /// `offsets`: in nanoseconds, positive for a clock that is ahead.
+    /// `offsets` are in nanoseconds, and positive for a clock that is ahead of the controller's.
     public init(offsets: [Subject: Int64], bound: Nanoseconds) {
         (self.offsets, self.bound) = (offsets, bound)
     }

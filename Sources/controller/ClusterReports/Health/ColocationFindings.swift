@@ -36,7 +36,7 @@ extension ClusterViews {
         }
     }
 
-    /// Why the shard's table is not spread, and what would allow it.
+    /// Explains why a shard's table is kept in one group, and how to allow spreading it.
     func explanation(ofColocated id: ShardID) -> (cause: String, advice: String)? {
         guard let table = controller.shards[id].flatMap({ controller.tables[$0.table] }),
             let colocation = table.colocation

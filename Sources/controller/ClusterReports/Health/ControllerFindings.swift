@@ -80,7 +80,7 @@ public struct StrayController {
     private let address: String
     private let isNewer: Bool
 
-    /// `isNewer`: its group was created after the observer's.
+    /// `isNewer` says whether its metadata group was created after that of this controller.
     public init(name: String, address: String, isNewer: Bool) {
         (self.name, self.address, self.isNewer) = (name, address, isNewer)
     }

@@ -16,7 +16,7 @@ public struct Detectors {
     private var missing = MissingTelemetryCheck()
     private var includesTimedWork = false
 
-    /// Call once a second on the active controller.
+    /// Runs the checks and updates `findings`. The active controller calls it once a second.
     public mutating func observe(_ inputs: TelemetryInputs, _ views: ClusterViews) {
         let thresholds = HealthThresholds(of: views.controller)
         let routers = inputs.routers.sorted()
@@ -43,12 +43,12 @@ public struct Detectors {
         .compactMap { views.stuckFinding(OperationID(rawValue: $0.id), idle: $0.idle) }
     }
 
-    /// Call once a second on a standby.
+    /// Keeps the latency baseline current. A standby controller calls it once a second.
     public mutating func standBy(_ telemetry: ClusterTelemetry, now: Instant) {
         latency.standBy(telemetry.clientWindow(ClientTraffic.spanMax, now: now), now: now)
     }
 
-    /// Keeps only the latency baseline.
+    /// Resets the checks when the controller stops being active, except for the latency baseline.
     public mutating func standDown() {
         findings = []
         errors = ErrorRateCheck()

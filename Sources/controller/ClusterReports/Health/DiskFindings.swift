@@ -56,7 +56,8 @@ extension ClusterViews {
         return findings
     }
 
-    /// Growth is summed over nodes, so a shared file system counts for each of them.
+    /// Reports when the cluster's disks will be full. `bytesPerDay` is summed over nodes, so a
+    /// shared file system counts for each of them.
     func capacityFinding(bytesPerDay: UInt64?) -> Finding? {
         guard bytesPerDay != nil else { return nil }
         var (space, dataBytes) = (ResourceUsage(used: 0, limit: 0), UInt64(0))

@@ -15,7 +15,7 @@ extension EventLinks {
             related: finding.subjects.dropFirst(primary.count).map { Link($0) })
     }
 
-    /// Service discovery sets `instance` to the name of the daemon.
+    /// Derives the subjects of a Prometheus alert, whose `instance` label is the name of a daemon.
     public init(alertLabels labels: [String: String]) {
         var subjects = Subject.Kind.allCases.compactMap { kind in
             labels[kind.rawValue].map { Subject(kind, $0) }

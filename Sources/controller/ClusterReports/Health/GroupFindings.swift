@@ -7,7 +7,7 @@ import SecurityCore
 import ShardCore
 
 extension ClusterViews {
-    /// `tables`: those with shards in a group.
+    /// Reports unavailable and degraded groups. `tables` returns the tables with shards in a group.
     func groupFindings(tables: (GroupID) -> [Subject]) -> [Finding] {
         var findings: [Finding] = []
         if controller.groups.isEmpty {
@@ -154,7 +154,8 @@ extension ClusterViews {
             + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(revive)")
     }
 
-    /// Nil if the only missing replicas are in maintenance, or are reported as lagging.
+    /// Reports a group's missing replicas. Nil if these are only in maintenance or reported as
+    /// lagging.
     private func underReplication(of group: GroupStatus, tables: [Subject], busy: Set<GroupID>)
         -> Finding?
     {
@@ -209,7 +210,7 @@ extension ClusterViews {
             advice: repairAdvice(for: lost, of: id, busy: busy) ?? remedy)
     }
 
-    /// For a group whose replicas are all active, but not all up to date.
+    /// Returns the advice for a group whose replicas are all active, but not all up to date.
     private func advice(toCatchUp group: GroupStatus) -> String {
         if group.reports.contains(where: { $0?.shortage != nil }) {
             return "it lacks the disk space to catch up (RK015)"

@@ -21,14 +21,13 @@ public enum GroupHealth: Int {
 }
 
 extension GroupStatus {
-    /// Whether enough of its nodes live to elect a leader.
+    /// Returns whether enough of the group's nodes are live to elect a leader.
     public func hasLiveMajority(in controller: Controller) -> Bool {
         let live = record.placements.count { controller.nodes[$0.node]?.isLive == true }
         return live > record.placements.count / 2
     }
 
-    /// Whether one failure domain holds two of its replicas although there is another one that
-    /// holds none. `zones` are those of the live nodes.
+    /// Returns whether two replicas share a zone although one of the live `zones` holds none.
     public func isMisplaced(in controller: Controller, zones: Set<String>) -> Bool {
         guard zones.count > 1 else { return false }
         let own = record.placements.compactMap { controller.nodes[$0.node]?.record.zone }

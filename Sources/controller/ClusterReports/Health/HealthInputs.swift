@@ -10,7 +10,7 @@ import TelemetryCore
 public struct HealthInputs {
     /// The RPC address that other daemons use.
     let address: String
-    /// Whether that address names a host other than loopback.
+    /// Whether `address` names a host other than loopback.
     public var hasExternalHost = false
     public var controllers: [ControllerView] = []
     public var strayControllers: [StrayController] = []
@@ -27,7 +27,7 @@ public struct HealthInputs {
     public var staleSettings: String?
     /// Overrides `health.limit.percent` for disks.
     public var diskNoticePercent: UInt64?
-    /// Nil if not configured.
+    /// The state of each backup, or nil if it is not configured.
     public var metadataBackup: MetadataBackupState?
     public var dataBackup: DataBackupState?
 

@@ -24,7 +24,7 @@ public struct HealthMonitor {
             found, awaitsReports: awaitsReports, now: views.now, wallClock: views.wallClock)
     }
 
-    /// The list of checks. Their order does not matter: the report is ranked.
+    /// Runs all checks. Their order does not matter, because the report ranks the findings.
     private mutating func findings(_ inputs: HealthInputs, _ views: ClusterViews) -> [Finding] {
         let (controller, now) = (views.controller, views.now)
         let layout = layouts.value(items: controller.shards.elements.count, now: now) {

@@ -50,7 +50,7 @@ extension ClusterViews {
         return findings
     }
 
-    /// `table a`, `tables a, b and 3 more`.
+    /// Formats table names like `table a` or `tables a, b and 3 more`.
     private func listed(_ tables: [Table]) -> String {
         (tables.count == 1 ? "table " : "tables ") + tables.map(\.name).abbreviated()
     }

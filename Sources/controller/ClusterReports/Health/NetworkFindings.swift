@@ -10,7 +10,8 @@ extension ClusterViews {
         controller.network.faults.elements.map { finding(for: $0) } + unattributedLinkFindings()
     }
 
-    /// The peers are not among its subjects, or it would explain their findings too.
+    /// Reports a node's faulty network. Its peers are not subjects of the finding, which would
+    /// otherwise be taken for the cause of their findings too.
     private func finding(for fault: NetworkFault) -> Finding {
         let name = nodeName(fault.node)
         let kind = fault.interruptions > 0 ? "flaps" : "loses packets"

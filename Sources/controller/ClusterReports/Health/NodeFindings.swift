@@ -12,7 +12,7 @@ extension ClusterViews {
             + maintenanceFindings()
     }
 
-    /// The nodes, except empty ones whose name a wiped node has taken over.
+    /// The nodes, without empty former nodes whose name was taken over after a wipe.
     var currentNodes: [NodeStatus] {
         controller.nodes.elements.filter { $0.replicas > 0 || !$0.record.name.contains("~") }
     }
@@ -53,7 +53,7 @@ extension ClusterViews {
         return findings
     }
 
-    /// It holds no data and can receive none, so the cluster loses nothing when it stops.
+    /// Returns whether the node holds no data and can receive none, so that it may stop safely.
     func isDecommissioned(_ node: NodeStatus) -> Bool {
         node.weight == 0 && node.replicas == 0 && !controller.hasHintReplica(node.record.id)
     }
@@ -117,7 +117,7 @@ extension ClusterViews {
         return findings
     }
 
-    /// How long its maintenance still lasts at most.
+    /// Formats the time until the node's maintenance ends by itself.
     private func timeLeft(_ node: NodeStatus) -> String {
         guard let end = node.maintenanceEnd, end != .distantFuture else {
             return "end time unknown"
@@ -134,7 +134,7 @@ extension ClusterViews {
         return state(group.reports[index], group.record.placements[index]) != "active"
     }
 
-    /// The zones of several nodes in which every node is lost, with the names of those nodes.
+    /// The zones of at least two nodes in which no node sends heartbeats, with those nodes' names.
     var silentZones: [(zone: String, names: [String])] {
         let nodes = controller.nodes.elements.filter { !$0.record.name.contains("~") }
         let zones = Dictionary(grouping: nodes, by: \.record.zone)
@@ -184,7 +184,7 @@ extension ClusterViews {
         return drain + Shell.kvctl("node remove", name)
     }
 
-    /// As `remedy`, for a node whose certificates were revoked: a restart alone changes nothing.
+    /// Returns the advice for a node whose certificates were revoked, which a restart does not fix.
     private func readmission(of node: NodeStatus) -> String {
         let name = node.record.name
         let other =
@@ -213,7 +213,7 @@ extension Finding {
                 + Shell.kvctl("node probation", name, flags: ["--end"]))
     }
 
-    /// `reason` is the error that the daemon gets, which includes the remedy if there is one.
+    /// Reports a daemon that keeps being refused. `reason` is its error, which includes any remedy.
     static func refused(_ daemon: Subject, _ reason: String) -> Finding {
         Finding(
             .daemonRefused, .notice, about: [daemon],

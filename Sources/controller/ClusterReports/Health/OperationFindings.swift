@@ -74,7 +74,7 @@ extension ClusterViews {
         return findings
     }
 
-    /// What an operation works on.
+    /// Returns the nodes, group, shard and table that an operation works on.
     func subjects(of record: OperationRecord) -> [Subject] {
         var subjects = [record.old.node, record.new.node].filter { $0 != .none }.map { subject($0) }
         if record.group != .none { subjects.append(.group(record.group)) }

@@ -6,7 +6,8 @@ import HealthCore
 import KVBase
 
 extension Finding {
-    /// A notice: requests are served, and a benchmark or an import must not make a cluster unhealthy.
+    /// Reports an overloaded node. It is only a notice, because requests are still served, and a
+    /// benchmark or an import must not make a cluster unhealthy.
     init(
         _ overload: Overload, on node: String, now: Instant,
         explanation: (cause: String, advice: String)? = nil

@@ -38,7 +38,8 @@ extension ClusterViews {
                 }
     }
 
-    /// A live majority gets nominations, and so would have abandoned a leader that it does not hear. A minority proves nothing.
+    /// Returns whether a live majority of the group follows `node`, which proves that it runs: a
+    /// majority would have replaced a leader that it does not hear. A minority cannot do so.
     private func majority(of group: GroupStatus, follows node: NodeID) -> Bool {
         let placements = group.record.placements
         guard let leader = placements.first(where: { $0.node == node })?.replica else {

@@ -6,7 +6,8 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// `unplaceable`: a node with a replica that no other node could take over.
+    /// Reports obstacles to repair. `unplaceable` is a node with a replica that no other node could
+    /// take.
     func repairFindings(unplaceable: (node: NodeID, reason: String)?) -> [Finding] {
         var findings: [Finding] = []
         if let (node, reason) = unplaceable {

@@ -6,7 +6,7 @@ import KVBase
 
 struct RouterFindings {
 
-    /// Sorted by identity.
+    /// All known routers, sorted by identity.
     var members: [RouterMember]
     var hasConnection: Bool
     var controllerAddress: String
@@ -27,7 +27,7 @@ struct RouterFindings {
             since: members.contains { $0.state == .up } ? nil : members.map(\.since).max())
     }
 
-    /// One finding per name, which several routers may share.
+    /// The findings about routers that are down: one per name, which several routers may share.
     private var down: [Finding] {
         let byName = Dictionary(grouping: members.filter { $0.state == .down }, by: \.identity.name)
         return byName.sorted { $0.key < $1.key }.map { name, routers in
@@ -40,7 +40,7 @@ struct RouterFindings {
         }
     }
 
-    /// One finding for all, because scaling down can stop hundreds.
+    /// A single finding for all stopped routers, because scaling down can stop hundreds.
     private var stopped: Finding? {
         let routers = members.filter { $0.state == .stopped }
         let names = routers.map(\.identity.name)

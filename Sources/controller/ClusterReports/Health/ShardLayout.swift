@@ -23,6 +23,6 @@ struct ShardLayout: Sendable {
         splitKeyspace = Finding.splitKeyspace(controller.keyspace.shards)
     }
 
-    /// At most `Finding.relatedMax`.
+    /// Returns up to `Finding.relatedMax` of the tables with shards in `group`.
     func tables(in group: GroupID) -> [Subject] { tablesByGroup[group] ?? [] }
 }

@@ -4,11 +4,12 @@ import ControllerCore
 import HealthCore
 import KVBase
 
-/// Counts irreplaceable replicas. Each group costs a scan of all nodes, so it works in batches.
+/// Counts replicas that no other node could take over. Each group costs a scan of all nodes, so it
+/// works in batches.
 struct SpareCapacityScan {
     private static let batchSize = 64
 
-    /// A batch is identified by the group before it.
+    /// The last group before the next batch. `affectedBatch` identifies a batch in the same way.
     private var nextBatch = GroupID.none
     private var affectedBatch = GroupID.none
     private var replicasSoFar = 0
@@ -24,7 +25,8 @@ struct SpareCapacityScan {
         return nextBatch == .none ? exchange(&replicasSoFar, with: 0) : nil
     }
 
-    /// Checks the affected batch again, so that a new spare ends the finding before the next pass.
+    /// Returns one such replica's node. It rescans the affected batch, so that a new spare ends the
+    /// finding before the next pass.
     mutating func example(_ controller: Controller, now: Instant) -> (node: NodeID, reason: String)?
     {
         let batch = affectedBatch

@@ -2,7 +2,8 @@
 
 import ControllerCore
 
-/// A frozen parser for entries below format version 6, and for the `runbook` call's `words`.
+/// Extracts object names from the text of event log entries below format version 6, and from the
+/// `runbook` call's `words`. It must not change, since stored texts do not.
 struct LegacyLinks {
     let nodes: Set<String>
     let tables: Set<String>

@@ -6,14 +6,15 @@ import KVBase
 
 /// The commands of the audit log with their results. Each entry is decoded only once.
 public struct AuditedCommands {
-    /// Oldest first.
+    /// The retained commands, oldest first.
     public private(set) var all: [AuditedCommandView] = []
     /// The number of the first entry that has not been decoded yet.
     public private(set) var next: UInt64 = 1
 
     public init() {}
 
-    /// `records` is the whole stored log in order, which may lack the newest entries of `head`.
+    /// Decodes new entries and drops expired ones. `records` is the whole stored log in order,
+    /// which may lack the newest entries of `head`.
     public mutating func follow(_ records: [MetadataRecord], head: AuditHead) {
         let new = records.suffix(Int(clamping: head.next - min(next, head.next)))
         take(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })
@@ -46,7 +47,7 @@ public struct AuditedCommands {
 }
 
 extension AuditTrail {
-    /// All that are kept, oldest first.
+    /// Returns all retained commands, oldest first.
     public func commands() -> [AuditedCommandView] {
         var commands = AuditedCommands()
         commands.take(entries)

@@ -13,7 +13,8 @@ extension CheckView {
 }
 
 extension [Decision] {
-    /// Attaches each prediction's later verdict to it, so that a filter or limit cannot part them.
+    /// Copies each later verdict into the decision that made the prediction, so that a filter or
+    /// limit cannot separate them.
     func withVerdicts() -> [Decision] {
         var results: [UInt64: DecisionCheck] = [:]
         var decisions = self

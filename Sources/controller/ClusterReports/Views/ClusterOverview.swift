@@ -11,11 +11,11 @@ public struct ClusterOverview {
     let views: ClusterViews
     let telemetry: ClusterTelemetry
     let controllers: [ControllerView]
-    /// Nil if the metadata is not backed up.
+    /// The state of the metadata backup, or nil if it is not configured.
     let metadataBackup: MetadataBackupState?
     /// Whether the last inspection of the data backup found a gap that has not closed.
     let hasBackupHoles: Bool
-    /// In the order of the health report.
+    /// The current findings, in the order of the health report.
     let findings: [Finding]
 
     public init(
@@ -189,7 +189,7 @@ extension NodeStatus {
     }
 }
 
-/// Some virtual file systems claim to hold exabytes.
+/// Adds without overflow, because some virtual file systems claim to hold exabytes.
 func saturatingSum(_ left: UInt64, _ right: UInt64) -> UInt64 {
     left + min(right, .max - left)
 }

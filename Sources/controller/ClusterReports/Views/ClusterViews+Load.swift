@@ -60,7 +60,7 @@ extension ClusterViews {
         return UInt64(cost.leader) + UInt64(followers) * UInt64(cost.follower)
     }
 
-    /// Returns the load of the tables that get requests. Leaders report their 64 busiest shards.
+    /// Returns the load of each table, summed over the busiest shards, of which leaders report 64.
     func loadsOfTables() -> SortedRecords<TableID, TopView.TableLine> {
         var loads = SortedRecords<TableID, TopView.TableLine>()
         for load in busyShards {
@@ -82,8 +82,8 @@ extension ClusterViews {
         hasCurrentLoad(group) ? controller.loads.groups[group] : nil
     }
 
-    /// The controller keeps a group's last report until the next one, which an unavailable group
-    /// does not send.
+    /// Returns whether a group's last load report is current. An unavailable group sends no new
+    /// one.
     func hasCurrentLoad(_ group: GroupID) -> Bool {
         controller.groups[group].map { controller.serves($0) } ?? false
     }
@@ -126,7 +126,7 @@ extension ClusterViews {
     /// Shortens a key for use in a sentence, since a key may be a megabyte long.
     func shortened(_ key: String) -> String { key.utf8.count > 64 ? "\(key.prefix(64))..." : key }
 
-    /// Formats a routed key as the client that wrote it knows it.
+    /// Formats a stored key as clients know it, without the hash prefix that a HASH table adds.
     func routedKey(_ routed: Bytes, _ table: Table) -> String {
         guard case .hash = table.partitioning else { return KeyText.text(routed) }
         return KeyText.text(routed.dropFirst(2))

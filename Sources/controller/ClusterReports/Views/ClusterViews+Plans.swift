@@ -6,9 +6,9 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// The plan of a request, or why it is refused. Changes nothing.
+    /// Returns the plan of a request, or throws why it would be refused. It changes nothing.
     ///
-    /// - Precondition: a request of a kind that has plans.
+    /// - Precondition: The request is of a kind that has plans.
     public func plan(_ request: OperationRequest) throws(DatabaseError) -> PlanDocument {
         switch request {
         case .replace(let node, let group?, let with, let isNamed):
@@ -67,7 +67,7 @@ extension ClusterViews {
         }
     }
 
-    /// The records that `basis` names, as they are now.
+    /// Returns the current state of the shards and groups that a plan's `basis` names.
     public func current(_ basis: PlanBasis) -> PlanBasis {
         let shards = basis.shards.compactMap { controller.shards[ShardID($0.id)] }
         let groups = basis.groups.compactMap { group in
@@ -277,7 +277,7 @@ extension ClusterViews {
             groups: controller.groups[id].map { [state($0, withLeader: withLeader)] } ?? [])
     }
 
-    /// Bytes of the groups with a replica there, and requests to those that it leads.
+    /// Returns the size of a node's replicas, and the request rate of the groups that it leads.
     private func figures(of node: NodeID) -> ForecastView.Figures {
         let load = controller.load(ofNode: node)
         return ForecastView.Figures(

@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// `target` is the target that the request named.
+    /// Returns the document for a split, move or merge. `target` is the one that the request named.
     func document(_ plan: ShardPlan, to target: MoveTarget?) -> PlanDocument {
         var basis = PlanBasis(cluster: hex(controller.cluster))
         basis.shards = [plan.shard, plan.neighbour].compactMap { $0 }.compactMap(state)
@@ -110,7 +110,7 @@ extension ClusterViews {
         return steps
     }
 
-    /// If the moved load or size is unknown, so are the figures of the groups and nodes involved.
+    /// Returns the figures after the plan. They are unknown if the moved load or size is unknown.
     private func figures(
         after plan: ShardPlan, operations: UInt64, bytes: UInt64, shards: Int? = nil
     ) -> ForecastView.Figures {

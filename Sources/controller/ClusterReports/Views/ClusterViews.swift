@@ -9,11 +9,11 @@ import ShardCore
 public struct ClusterViews {
     public let controller: Controller
     public let now: Instant
-    /// Nanoseconds since 1970, at `now`.
+    /// The wall clock at `now`, in Unix nanoseconds.
     public let wallClockNanoseconds: UInt64
     /// The progress of the metadata snapshot that is being backed up.
     public var storing: SnapshotProgress?
-    /// Objects that verifications of backups have read.
+    /// The progress of each running backup verification, in objects read.
     public var verifying: [(operation: OperationID, done: Int, total: Int)] = []
 
     public init(controller: Controller, now: Instant, wallClockNanoseconds: UInt64) {
@@ -22,7 +22,7 @@ public struct ClusterViews {
         self.wallClockNanoseconds = wallClockNanoseconds
     }
 
-    /// In milliseconds since 1970.
+    /// The wall clock at `now`, in Unix milliseconds.
     public var wallClock: UInt64 { wallClockNanoseconds / 1_000_000 }
 
     public func nodes() -> [NodeView] {
@@ -77,7 +77,7 @@ public struct ClusterViews {
         }
     }
 
-    /// Hint replicas hold only the writes of others, so they do not count as the group's replicas.
+    /// Lists the replicas that store hinted writes for the group. They do not count as members.
     private func hintReplicas(of group: GroupStatus, _ arriving: [OperationRecord]) -> [ReplicaView]
     {
         group.hintReplicas.filter { placement in
@@ -91,7 +91,7 @@ public struct ClusterViews {
         }
     }
 
-    /// The replica that an operation brings into a group.
+    /// Returns the new replica that an operation is adding to the group, if there is one.
     private func incoming(_ group: GroupStatus, head: UInt64, _ arriving: [OperationRecord])
         -> [ReplicaView]
     {
@@ -137,7 +137,7 @@ public struct ClusterViews {
         }
     }
 
-    /// All tables if `name` is nil.
+    /// Returns the table of that name, or all tables if `name` is nil.
     public func tables(named name: String? = nil) -> [TableView] {
         let tables = controller.tables.elements.filter { name == nil || $0.name == name }
         let only = tables.count == 1 ? tables[0].id : nil
@@ -201,7 +201,7 @@ public struct ClusterViews {
             writes: load?.writes)
     }
 
-    /// Leaders leave shards without requests out of their reports.
+    /// Returns a shard's load, or nil if it is unknown. Leaders omit idle shards, which get zero.
     func load(of shard: Shard) -> ShardLoad? {
         guard hasCurrentLoad(shard.group) else { return nil }
         if let load = controller.loads.shards[shard.id] { return load }

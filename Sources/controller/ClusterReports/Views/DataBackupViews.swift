@@ -63,7 +63,7 @@ extension RestorePlanView {
 }
 
 extension DataVerificationView {
-    /// How its operation ended.
+    /// The outcome to record for the verification's operation.
     public var outcome: Result<String, DatabaseError> {
         guard let first = findings.first else {
             return .success("\(objects) objects were read, all intact")
@@ -125,7 +125,7 @@ extension ClusterViews {
             gapStarts: holes.map { $0.known.time / 1_000_000 }, hasLostChanges: isTorn)
     }
 
-    /// `holes` is the result of the latest inspection of the backup.
+    /// Describes the tables without a current recovery point, given the last inspection's `holes`.
     func dataBackupGap(_ holes: [BackupHole]) -> DataBackupStatusView.GapLine? {
         // Holes in streams do not count, because other replicas have what one lacks.
         let holes = holes.filter { !$0.table.isStream }

@@ -7,16 +7,16 @@ import ControllerCore
 public struct DatedEvents {
     /// Synchronized clocks may differ by this much. This and the next limits are in milliseconds.
     private static let tolerance: UInt64 = 60_000
-    /// Up to this it does little harm to blame the wrong clock for a step back.
+    /// The largest backward step of time that is corrected even if the faulty clock is uncertain.
     private static let smallStep: UInt64 = 3_600_000
     /// The most by which a clock is assumed to have been fast since the beginning of a log.
     private static let leadMax: UInt64 = 30 * 86_400_000
 
-    /// In the order of their logs.
+    /// The decisions and commands, each in the order of their log, with corrected times.
     public let decisions: [Decision]
     public let commands: [AuditedCommandView]
 
-    /// `now`: the wall clock.
+    /// Corrects the times of both logs. `now` is the wall clock, in Unix milliseconds.
     init(_ dated: some Collection<Decision>, _ commands: [AuditedCommandView], now: UInt64) {
         decisions = Self.inOrder(Array(dated), by: \.at, now: now) {
             if case .leadersChanged = $0.event { true } else { false }

@@ -11,9 +11,9 @@ struct EventChanges {
         case node(NodeID)
         case weight(NodeID)
         case maintenance(NodeID)
-        /// The bound at which a shard begins.
+        /// The split point at which a shard begins.
         case cut(ShardID)
-        /// The group of a shard.
+        /// The group that serves a shard.
         case owner(ShardID)
         case replica(GroupID, NodeID)
         case revival(GroupID)
@@ -34,10 +34,10 @@ struct EventChanges {
     }
 
     private let since: UInt64
-    /// For look-up only, as the others.
+    /// The change of each item. The order of this and the other dictionaries is never used.
     private var changes: [Thing: Change] = [:]
     private(set) var cuts: [ShardID: Cut] = [:]
-    /// Shards that were merged away since `since`.
+    /// The shards that were merged away after `since`, by the split point at which they began.
     private var merged: [Cut: ShardID] = [:]
     /// The names of nodes that were removed.
     private(set) var names: [NodeID: String] = [:]
@@ -53,7 +53,8 @@ struct EventChanges {
     /// The changes whose current value differs from the original one, in no order.
     var net: [Thing: Change] { changes.filter { $0.value.then != $0.value.now } }
 
-    /// `before` counts only without an earlier event: each new controller reports a down node again.
+    /// Records a new value. `before` is used only for an item's first event, because each new
+    /// controller reports a down node again.
     private mutating func record(_ thing: Thing, from before: String, to after: String, at: UInt64)
     {
         var change = changes[thing] ?? Change(then: before, now: before)
@@ -126,7 +127,7 @@ struct TableChanges {
         var at: UInt64
     }
 
-    /// By the names of the tables.
+    /// The change of each table, by name.
     private(set) var changes: [String: Change] = [:]
 
     /// `isWhole` means that `commands` is the cluster's entire history.
@@ -167,8 +168,8 @@ struct TableChanges {
         }
     }
 
-    /// Avoids a JSON decoder, because long arguments are stored truncated. Names are printable
-    /// ASCII, so a backslash only ever escapes the next character.
+    /// Extracts the argument `name` without a JSON decoder, because long arguments are stored
+    /// truncated. Names are printable ASCII, so a backslash only ever escapes the next character.
     private static func name(in arguments: ArraySlice<UInt8>) -> String? {
         let field = Bytes("\"name\":\"".utf8)
         guard let index = arguments.firstIndex(ofBytes: field) else { return nil }

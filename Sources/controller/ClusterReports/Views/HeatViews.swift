@@ -16,7 +16,7 @@ public struct HeatQuestion: Sendable {
     public var client: String?
     /// Caveats that are needed to read the map correctly.
     public var notes: [String] = []
-    /// The note about routers that do not answer.
+    /// A caveat that names the routers that did not respond.
     public var silence: String?
 
     public init(by: String, frame: HeatMap.Frame, node: String? = nil, client: String? = nil) {

@@ -6,10 +6,10 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// A larger matrix cannot be read, and its size grows with the square.
+    /// The most nodes in a link matrix. A larger one is unreadable, and grows quadratically.
     private static let matrixNodesMax = 16
 
-    /// The links from and to one node or, without a name, a matrix.
+    /// Returns the links from and to the named node or, without a name, those among several nodes.
     public func links(of name: String?) throws(DatabaseError) -> LinksView {
         let all = currentNodes.map(\.record.id)
         var shown = all
@@ -27,7 +27,7 @@ extension ClusterViews {
             links: ends.compactMap { link(from: $0.from, to: $0.to) })
     }
 
-    /// Nodes at fault come first, then the other ends of bad links.
+    /// Selects the nodes for the matrix: faulty ones first, then the other ends of bad links.
     private func matrixNodes(among all: [NodeID]) -> [NodeID] {
         let network = controller.network
         let faults = network.faults.elements

@@ -79,7 +79,7 @@ private struct ListPage {
 }
 
 extension Array {
-    /// Ties keep their order, so that pages do not overlap.
+    /// Sorts by descending value. Ties keep their order, so that pages do not overlap.
     fileprivate func largestFirst(by value: (Element) -> UInt64) -> [Element] {
         let values = map(value)
         return indices.sorted { (values[$1], $0) < (values[$0], $1) }.map { self[$0] }

@@ -12,7 +12,8 @@ extension OperationView {
         millisecondsLeft.value = estimate.milliseconds
     }
 
-    /// Encoding the records, storing the bytes and reading them back count as a third each.
+    /// Sets the progress of a metadata snapshot. Encoding, storing and reading back count a third
+    /// each.
     fileprivate mutating func show(_ storing: SnapshotProgress) {
         let (third, done, total) = (storing.stage.rawValue, storing.done, storing.total)
         switch storing.stage {
@@ -90,7 +91,7 @@ extension ClusterViews {
         return view
     }
 
-    /// Objects of a backup that a verification has read.
+    /// Adds the progress of a backup verification, in objects read.
     private func addReads(of record: OperationRecord, to view: inout OperationView) {
         guard !record.isFinished,
             let verifying = verifying.first(where: { $0.operation == record.id }),
@@ -163,7 +164,7 @@ extension ClusterViews {
             method: work.method.map { MoveMethodView(of: $0) })
     }
 
-    /// Bytes and records that the target of a shard has.
+    /// Adds the progress of a split, move or merge: the bytes and records that the target has.
     private func addCopy(_ status: OperationStatus, to view: inout OperationView) {
         let record = status.record
         guard let work = record.work, work.moving != .none || work.bytes > 0 else { return }
@@ -194,7 +195,7 @@ extension ClusterViews {
         }
     }
 
-    /// Bytes of the groups that moved and of those that are still to move.
+    /// Adds the progress of a node replacement or drain, in bytes of the groups that have moved.
     private func addParts(_ record: OperationRecord, to view: inout OperationView) {
         guard !record.isFinished else { return }
         let parts = controller.storedOperations.filter { $0.record.parent == record.id }

@@ -82,8 +82,8 @@ public enum RunbookStep: Equatable {
 }
 
 extension StepView {
-    /// Describes a step whose predecessors are all done. `isCalledFor` means that a current finding
-    /// or alert concerns its names, and `isFound` that there is any.
+    /// Describes a step whose predecessors are all done. `isFound` says that a finding or alert of
+    /// this runbook is active, and `isCalledFor` that it concerns the objects of this step.
     init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
         var (standing, isCalledFor) = (standing, isCalledFor)
         switch step {
@@ -171,7 +171,7 @@ extension ClusterViews {
         return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")
     }
 
-    /// Returns the state of an operation that moves all of the node's replicas away, or else one.
+    /// Returns the state of an operation that is moving the node's replicas away, if there is one.
     private func emptying(_ node: NodeStatus) -> RunbookStep.Standing? {
         let moving = openOperations.map(\.record).filter {
             $0.old.node == node.record.id && $0.step != .proposed

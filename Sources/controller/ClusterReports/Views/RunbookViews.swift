@@ -7,14 +7,14 @@ import HealthCore
 import KVBase
 import ShardCore
 
-/// The current state of a kind of finding or alert.
+/// The active findings or alerts of one code, and the objects that they concern.
 public struct AlertState: Sendable {
     typealias Case = RunbookView.Case
 
     /// The kinds of subjects that runbook commands have placeholders for.
     static let placeholderKinds = ["table", "group", "node", "shard", "operation"]
 
-    /// By kind.
+    /// The names to substitute for the runbook's placeholders, by kind of object.
     var names: [String: String]
     /// The current findings and alerts that concern these names.
     var cases: [Case]
@@ -47,7 +47,8 @@ extension RunbookView {
         tick(runbook.changes, matter, standing)
     }
 
-    /// Evaluates the steps in order, so that one which undoes another is not done before it.
+    /// Sets the progress of the mitigation steps. They are evaluated in order, so that a step which
+    /// undoes an earlier one does not count as done before it.
     private mutating func tick(
         _ changes: [(place: Int, words: [String])], _ matter: AlertState,
         _ standing: (RunbookStep) -> RunbookStep.Standing
@@ -112,7 +113,7 @@ extension RunbookView {
         return block
     }
 
-    /// Returns nil if a placeholder has no name.
+    /// Substitutes names for the placeholders in `words`. Returns nil if a placeholder has no name.
     private static func filled(_ words: [String], _ names: [String: String]) -> [String]? {
         var words = words
         for index in words.indices.dropFirst() where words[index].allSatisfy(\.isUppercase) {
@@ -125,7 +126,8 @@ extension RunbookView {
         return words
     }
 
-    /// `template`: the words as the page has them. Only it tells a flag from a name that looks like one.
+    /// Formats a command line. The flags are located in `template`, which has the placeholders,
+    /// because a substituted name may look like a flag.
     private static func line(_ words: [String], template: [String]) -> String {
         let count = template.prefix { !$0.hasPrefix("-") }.count
         return Shell.kvctl(words: Array(words[..<count]), flags: Array(words[count...]))
@@ -133,8 +135,8 @@ extension RunbookView {
 }
 
 extension ClusterViews {
-    /// `told`: the text of the originating finding or alert. `findings`: all findings, most severe
-    /// first.
+    /// Returns the state of the finding or alert `code`. `text` is that of the occurrence that was
+    /// asked about, and `findings` holds all findings, most severe first.
     public func matter(
         of code: String, about subject: EventSubject?, told: String, findings: [Finding]
     ) -> AlertState {

@@ -6,7 +6,7 @@ import HealthCore
 import KVBase
 import ShardCore
 
-/// What `kvctl cluster why` and `kvctl cluster events` are asked about.
+/// The object to which `kvctl cluster why` or `kvctl cluster events` is restricted.
 public enum EventSubject {
     case table(String)
     /// The id is `.none` if neither the cluster nor the log has a node of this name.
@@ -25,7 +25,7 @@ public enum EventSubject {
         }
     }
 
-    /// Whether the arguments of a command, as the audit log has them, name it.
+    /// Returns whether the JSON arguments of an audited command name this object.
     func isNamed(by verb: String, _ arguments: String) -> Bool {
         let fields: [String]
         switch self {
@@ -64,7 +64,7 @@ extension String {
 /// An event log entry. A command or operation with several decisions appears once.
 public struct EventEntry {
     var command: AuditedCommandView?
-    /// In order.
+    /// The entry's decisions, oldest first.
     public var decisions: [Decision]
     /// The top-level operation that all of these decisions belong to.
     public var operation = OperationID.none
@@ -89,7 +89,8 @@ public struct EventEntry {
 
 /// A case-insensitive filter: an entry must contain all of these words.
 public struct EventWording {
-    /// The most words, since each is searched in thousands of texts on the event loop.
+    /// The most words in a search, since each is searched for in thousands of texts on the event
+    /// loop.
     private static let countMax = 8
     private static let bytesMax = 256
 
@@ -168,7 +169,8 @@ extension ClusterViews {
         return EventChanges(told, since: 0).names
     }
 
-    /// Bounds a name, since it is searched in thousands of texts on the event loop.
+    /// Returns `name` unless it is too long: it is searched for in thousands of texts on the event
+    /// loop.
     private func checked(
         _ name: String, of thing: String, bytesMax: Int
     ) throws(DatabaseError) -> String {
@@ -224,7 +226,8 @@ extension ClusterViews {
         }
     }
 
-    /// Decisions name the shard that an operation began with; the others of its work count too.
+    /// Returns whether the decision's operation involves `shard`. The decision names only its first
+    /// one.
     private func works(_ decision: Decision, on shard: ShardID) -> Bool {
         controller.storedOperation(decision.operation)?.record.work?.names(shard) == true
     }
@@ -240,7 +243,8 @@ extension ClusterViews {
 
     // MARK: The story
 
-    /// With `steps`, each decision is a separate entry.
+    /// Returns the matching entries of the event log. With `steps`, each decision is a separate
+    /// entry.
     public func entries(
         _ commands: [AuditedCommandView], about subject: EventSubject?, steps: Bool,
         where isAsked: (UInt64) -> Bool

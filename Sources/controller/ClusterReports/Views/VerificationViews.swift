@@ -14,7 +14,7 @@ extension TableVerificationView {
 }
 
 extension DataFindingsView {
-    /// Nil if the operation has found nothing.
+    /// Returns nil if the operation has found no defects.
     init?(of record: OperationRecord, withLists: Bool) {
         guard let findings = record.verification?.findings ?? record.restore?.damage.findings,
             !findings.isEmpty

@@ -194,7 +194,7 @@ enum BackupCommands {
 
     // MARK: Helpers
 
-    /// Has the controller verify a backup.
+    /// Starts the verification of a backup on the controller, and waits for its result.
     private static func verify<Start: APIRequest, Fetch: APIRequest>(
         _ request: Start, result fetch: (UInt32) -> Fetch, _ invocation: Invocation,
         _ render: (Fetch.Response, Palette) -> [String], exitCode: (Fetch.Response) -> ExitCode
@@ -319,7 +319,7 @@ enum BackupReport {
         return lines
     }
 
-    /// `1 to 5, 8`.
+    /// Formats ranges of revisions, such as `1 to 5, 8`.
     private static func ranges(_ spans: [BackupSpanView]) -> String {
         spans.map {
             $0.from == $0.to ? "\($0.from)" : "\($0.from) to \($0.to)"

@@ -4,7 +4,7 @@ import AdminAPI
 import OperatorClient
 
 struct BackupOverview {
-    /// Nil if that backup is not configured; never both.
+    /// Each status is nil if that backup is not configured. At least one of them is set.
     private let metadata: APIReply<BackupStatusView>?
     private let data: APIReply<DataBackupStatusView>?
     private let scope: BackupScope

@@ -3,8 +3,9 @@
 import AdminAPI
 import OperatorClient
 
-/// With separate destinations the default is the metadata alone: existing scripts run a command
-/// for the data beside these commands, and a second operation of one kind is refused.
+/// Selects the backups that a command covers. With separate destinations the default is the
+/// metadata alone: existing scripts also run a `data-backup` command, and the controller refuses a
+/// second operation of the same kind.
 struct BackupScope {
     enum Coverage: String, CaseIterable { case all, metadata, data }
 
@@ -24,7 +25,7 @@ struct BackupScope {
         }
     }
 
-    /// The status of the metadata backup; nil if it has none, is out of scope, or no cluster was asked.
+    /// The status of the metadata backup. Nil if there is none, or if it was not requested.
     let metadata: APIReply<BackupStatusView>?
     private let coverage: Coverage
 
@@ -54,14 +55,14 @@ struct BackupScope {
         coverage = Self.requested(invocation) ?? (source.dataLocation != nil ? .all : .metadata)
     }
 
-    /// The metadata's document with one more key.
+    /// Returns the JSON of the metadata backup, with that of the data backup under the key `data`.
     static func document(metadata: JSONValue?, data: JSONValue?) -> JSONValue {
         var fields = metadata?.fields ?? [:]
         fields["data"] = data ?? .null
         return .object(fields)
     }
 
-    /// Runs and prints the parts in scope. One that fails does not prevent the other.
+    /// Runs and prints the command for each backup in scope. A failure does not skip the other one.
     func run(
         _ invocation: Invocation, metadata: () throws(Failure) -> Part,
         data: () throws(Failure) -> Part

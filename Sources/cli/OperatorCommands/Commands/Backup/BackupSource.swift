@@ -18,7 +18,7 @@ struct BackupSource {
         ),
         .option("key", "FILE", "encryption key file of the backup (the daemons' backup.key)"),
     ]
-    /// For commands that read both backups.
+    /// An additional flag for the commands that read both backups.
     static let dataFlag = Flag.option(
         "data-from", "LOCATION", "the data backup, if it has its own destination (data-backup.to)")
     static let momentFlag = Flag.option(
@@ -30,14 +30,14 @@ struct BackupSource {
     let archive: BackupArchive
     /// False if `--from` names only a data backup.
     let hasMetadata: Bool
-    /// A directory or `s3://` URL; nil if `--from` names only a metadata backup.
+    /// The directory or `s3://` URL of the data backup. Nil if there is only a metadata backup.
     let dataLocation: String?
     /// The path given with `--credentials`.
     let credentials: String?
     let keys: ArchiveKeys
     var location: String { archive.destination.description }
 
-    /// Nil without `--from`.
+    /// Opens the backup that `--from` or `--data-from` names. Returns nil without these flags.
     init?(_ invocation: Invocation) throws(Failure) {
         let separateData = invocation.string("data-from")
         guard let location = invocation.string("from") ?? separateData else { return nil }
@@ -91,7 +91,7 @@ struct BackupSource {
 }
 
 extension Invocation {
-    /// What `--at` names.
+    /// Parses `--at` as a revision or time in the metadata backup. The default is the newest.
     func moment() throws(Failure) -> BackupPoint {
         guard let text = string("at") else { return .newest }
         if let revision = UInt64(text) { return .revision(Revision(revision)) }

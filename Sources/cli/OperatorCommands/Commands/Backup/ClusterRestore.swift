@@ -22,11 +22,11 @@ struct ClusterRestore {
 
     private let invocation: Invocation
     private let cluster: Cluster
-    /// Nil: the data backup is at the new cluster's own destination.
+    /// Access to the data backup, or nil if it is at the new cluster's own destination.
     private let access: RestoreAccess?
     private var request: API.PlanClusterRestore
     private var inherited: InheritedMetadata?
-    /// The last change that `inherited` reflects, in Unix milliseconds.
+    /// The time of the last change in `inherited`, in Unix milliseconds.
     private var metadataTime: UInt64 = 0
     private var metadataProblem: String?
 
@@ -106,7 +106,7 @@ struct ClusterRestore {
         request.tables = HexText.encode(writer.take())
     }
 
-    /// Whether `_keys` exists but certainly holds nothing, as after a health check's SET and DEL.
+    /// Returns whether the table `_keys` exists but is certainly empty, as after a health check.
     private func hasEmptyKeyspace() throws(Failure) -> Bool {
         guard
             try cluster.call(API.ListTables()).tables.contains(where: {
@@ -159,8 +159,8 @@ struct ClusterRestore {
         return .refused
     }
 
-    /// The metadata is applied before the first table. Applying it again would undo later changes, such as the
-    /// removal of a user.
+    /// Returns whether an earlier attempt has applied the metadata, which precedes the first table.
+    /// Applying it again would undo later changes, such as the removal of a user.
     private func keepsMetadata(_ plan: ClusterRestoreView) -> Bool {
         guard !invocation.has("data"), !invocation.has("reapply-metadata") else { return false }
         return !plan.running.isEmpty || !Set(plan.present).isSubset(of: plan.problems.map(\.name))

@@ -9,7 +9,7 @@ import SecurityCore
 import ShardCore
 
 enum MetadataInheritance {
-    /// Can be repeated after an interruption.
+    /// Applies a lost cluster's revocations, settings, quotas and users. It is safe to repeat.
     static func apply(_ metadata: InheritedMetadata, to cluster: Cluster) throws(Failure) {
         // Before the users, so that a revoked certificate never has permissions.
         if !metadata.revocations.isEmpty {
@@ -50,7 +50,7 @@ enum MetadataInheritance {
 }
 
 extension InheritedMetadata {
-    /// `time`: of the backed-up state, in milliseconds since 1970.
+    /// Returns the table list, valid as of `time`, which is the backup's time in Unix milliseconds.
     func tables(asOf time: UInt64) -> MetadataTables {
         MetadataTables(
             tables, nextID: nextTable, asOf: Sequencer(endOf: time * 1_000_000 + 999_999))

@@ -12,7 +12,7 @@ import Quantities
 
 /// Checks a data backup without a cluster, for `backup verify --from`.
 enum OfflineDataVerification {
-    /// `cluster`: by default that of the metadata backup, or the only one.
+    /// Verifies the data of `cluster`: by default that of the metadata backup, or the only one.
     static func run(_ source: BackupSource, cluster: String?) throws(Failure)
         -> DataVerificationView
     {

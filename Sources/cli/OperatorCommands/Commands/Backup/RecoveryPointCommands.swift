@@ -232,7 +232,7 @@ enum DataBackupReport {
             + (all.count > shown.count ? ["-o json lists earlier ones"] : [])
     }
 
-    /// Adds the time to a point such as `before-flush:SEQUENCER`.
+    /// Formats a recovery point such as `before-flush:SEQUENCER` together with its time.
     static func describe(_ point: String) -> String {
         guard let sequencer = EarlierFlush.sequencer(in: point) else {
             return point

@@ -18,14 +18,14 @@ extension Invocation {
         has("at") || Deletion.Kind.allCases.contains { has($0.pointName) }
     }
 
-    /// The recovery point is the one before a flush or drop.
+    /// Returns whether the flags select the recovery point just before a flush or drop.
     func selectsDeletion() throws(Failure) -> Bool {
         guard hasRecoveryPoint else { return false }
         let point = try recoveryPoint()
         return Deletion.Kind.allCases.contains { point.hasPrefix($0.pointName) }
     }
 
-    /// What `--at`, `--before-flush` and `--before-drop` name, as controllers read it.
+    /// Converts `--at`, `--before-flush` and `--before-drop` to the API's argument `at`.
     func recoveryPoint() throws(Failure) -> String {
         let names = Deletion.Kind.allCases.map(\.pointName)
         let given = names.filter { has($0) }
@@ -38,7 +38,7 @@ extension Invocation {
         return try dataRecoveryPoint()
     }
 
-    /// What `--at` names, as controllers read it.
+    /// Converts `--at` alone to the API's argument `at`: a sequencer, `ago:` or `time:`.
     func dataRecoveryPoint() throws(Failure) -> String {
         guard let text = string("at") else {
             throw usage("--at is required: a time, how long ago, or a sequencer")

@@ -27,7 +27,7 @@ struct RestoreAccess: Sendable {
 
     private static let tickMicroseconds: UInt32 = 50_000
     private static let supplyTicks = 40
-    /// Rarer, because it can run a `credential_process`.
+    /// Credentials are reloaded rarely, because that can run a `credential_process`.
     private static let reloadTicks = 600
 
     let location: String
@@ -41,7 +41,8 @@ struct RestoreAccess: Sendable {
         keys = source.keys
     }
 
-    /// Resolves the credentials here: daemons must not run a command from a request.
+    /// Returns the credentials and keys. kvctl resolves them, so that no request makes a daemon run
+    /// a `credential_process`.
     func secrets() throws(Failure) -> RestoreSecrets {
         var secrets = RestoreSecrets()
         secrets.encryptionKeys = keys.text
@@ -53,7 +54,7 @@ struct RestoreAccess: Sendable {
         return secrets
     }
 
-    /// Keeps supplying the secrets, because credentials expire and a failover discards them.
+    /// Starts a thread that resends the secrets, which expire and are lost in a failover.
     func startRenewal(_ invocation: Invocation) throws(Failure) -> Renewal? {
         guard !keys.isEmpty || location.hasPrefix("s3://") else { return nil }
         // Only the new thread uses this connection.

@@ -5,10 +5,11 @@ import DeployCore
 import KVBase
 import Quantities
 
-/// With `-o json`, the text goes to standard error, and one document follows at the end.
+/// Prints the plan and outcome of `cluster apply`. With `-o json` the text goes to standard error,
+/// and one document follows at the end.
 struct ApplyReport {
     var hasStarted = false
-    /// Set if the operator still has to log in.
+    /// The command that logs the operator in, if that is still necessary.
     var loginCommand: String?
     private let topology: Topology
     private let wantsJSON: Bool
@@ -122,7 +123,7 @@ struct ApplyReport {
         for line in lines { if wantsJSON { Terminal.say(line) } else { Terminal.data(line) } }
     }
 
-    /// A remark that several hosts share is printed once.
+    /// Formats remarks. One that several hosts share is printed once.
     private func lines(_ remarks: [ApplyRemark], _ label: String) -> [String] {
         remarks.flatMap { remark -> [String] in
             let same = remarks.filter { ($0.text, $0.details) == (remark.text, remark.details) }

@@ -152,8 +152,8 @@ private final class ApplyCommand {
         return apply
     }
 
-    /// Returns the context's name. A failure is only reported: behind a jump host, the controllers
-    /// may be out of reach.
+    /// Logs in and returns the context's name. A failure is only a warning, because behind a jump
+    /// host the controllers may be out of reach.
     private func logIn(_ apply: ClusterApply) -> String? {
         let addresses = topology.controllerAddresses.map(\.description)
         do throws(Failure) {
@@ -190,7 +190,7 @@ private final class ApplyCommand {
 }
 
 extension Contexts {
-    /// The context of the cluster with these controllers, or else a name that no other cluster has.
+    /// Returns the context that has one of these controllers, or else an unused context name.
     fileprivate func name(sharingOneOf addresses: [String], else preferred: String) -> String {
         let known = contexts.filter { $0.value.controllers.contains(where: addresses.contains) }
             .keys.sorted()

@@ -45,7 +45,7 @@ enum ClusterCheckCommand {
 }
 
 enum CheckOutput {
-    /// A finding that several hosts share is printed once.
+    /// Formats the findings. One that several hosts share is printed once.
     static func lines(_ report: CheckReport, _ palette: Palette) -> [String] {
         report.findings.flatMap { finding -> [String] in
             let same = report.findings.filter {
@@ -76,7 +76,7 @@ enum CheckOutput {
     }
 }
 
-/// One row of the table. The disk figures are those of the host's worst data directory.
+/// One host in the output of `cluster check`. The disk figures are those of its worst disk.
 private struct HostSummary {
     let name: String
     let result: String

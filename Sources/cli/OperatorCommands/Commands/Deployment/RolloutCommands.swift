@@ -186,7 +186,8 @@ struct RolloutCommand {
 }
 
 extension Invocation {
-    /// An empty value is an error, so that an unset shell variable does not select everything.
+    /// Parses a list of `known` names. An empty value is an error, so that an unset shell variable
+    /// does not select everything.
     fileprivate func names(_ flag: String, among known: [String]) throws(Failure) -> [String] {
         let names = strings(flag).flatMap {
             $0.split(separator: ",", omittingEmptySubsequences: false)

@@ -22,7 +22,7 @@ struct RolloutReport {
 
     func announce() { for line in planLines(Palette(invocation)) + [""] { Terminal.say(line) } }
 
-    /// `format` is the summary of `kvctl upgrade status`.
+    /// Prints the result of a rollout. `format` is the summary of `kvctl upgrade status`.
     func printCompletion(format: String?) {
         var lines = warnings + [unchanged]
         if hasChanges {

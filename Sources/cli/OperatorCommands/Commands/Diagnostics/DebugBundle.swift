@@ -11,7 +11,7 @@ import Threads
 /// reason, and does not stop the collection.
 struct DebugBundle {
     struct File: Sendable {
-        /// Its path in the bundle.
+        /// The file's path in the bundle.
         var name: String
         var text: String
     }
@@ -24,7 +24,7 @@ struct DebugBundle {
     struct Daemon: Sendable {
         var name: String
         var admin: String
-        /// On this machine; nil when it is not known.
+        /// The path of the daemon's log file, if that is known and on this machine.
         var log: String?
     }
 
@@ -91,7 +91,7 @@ struct DebugBundle {
         }
     }
 
-    /// What is in it, and what is not.
+    /// Returns the bundle's `summary.json`, which lists the collected and the missing files.
     func summary(madeAt: String, by program: String) -> JSONValue {
         [
             "madeAt": .string(madeAt), "by": .string(program),

@@ -80,7 +80,7 @@ enum EventCommands {
         }
     }
 
-    /// Much may have happened beside what was asked for.
+    /// Returns the message for an empty result. It names the filters, which may have hidden events.
     private static func emptyMessage(_ invocation: Invocation) -> String {
         let subject = invocation.positionals.joined(separator: " ")
         let conditions = [
@@ -185,7 +185,7 @@ enum EventReport {
         return TextTable.plain("\(who): \(requested)") + (result.isEmpty ? "" : "; \(result)")
     }
 
-    /// `name=orders`; very long ones are cut.
+    /// Formats the arguments of a command like `name=orders`, and shortens very long values.
     private static func arguments(of command: AuditedCommandView) -> [String] {
         let text = command.arguments
         guard case .object(let fields) = JSONValue(parsing: Array(text.utf8)) else {

@@ -2,8 +2,8 @@
 
 import OperatorClient
 
-/// Keys appear in fields of their own and inside messages. So text is kept only where it is known to hold none,
-/// and a field that a later version adds is redacted by default.
+/// Removes record keys from a support bundle. Keys also occur inside messages, so text is kept only
+/// in fields that are known to hold none. New fields are thus redacted by default.
 enum KeyRedaction {
     private static let keylessFiles: Set<Substring> = [
         "config.json", "metrics.txt", "debug.json", "debug-settings.json",
@@ -16,7 +16,7 @@ enum KeyRedaction {
         "type", "user", "verb", "verdict", "version", "zone",
     ]
 
-    /// Nil for unstructured text, such as a log, which has to be left out.
+    /// Returns the redacted file, or nil for unstructured text such as a log, which is left out.
     static func redact(_ file: DebugBundle.File) -> String? {
         if let name = file.name.split(separator: "/").last, keylessFiles.contains(name) {
             return file.text

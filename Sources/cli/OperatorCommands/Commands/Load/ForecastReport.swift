@@ -106,7 +106,7 @@ struct ForecastReport {
         .number("SIZE"), .number("DISKS"),
     ]
 
-    /// Both figures where they differ.
+    /// Returns a node's table cells. A cell shows both values, joined by `arrow`, if they differ.
     static func cells(
         _ one: Forecast.Figures?, _ other: Forecast.Figures?, _ arrow: String
     ) -> [String] {

@@ -66,7 +66,7 @@ enum HeatCommand {
     }
 }
 
-/// The history of load as a picture of characters.
+/// Draws the load history as a heat map of characters.
 struct HeatReport {
     /// The first character means no load, and each later one twice as much as the one before.
     private static let scale = Array(" .:-=+*#%@")
@@ -82,7 +82,7 @@ struct HeatReport {
     /// The highest rate per second in any cell.
     private let greatest: Double
 
-    /// `table`: that was asked for; nil: all.
+    /// `table` is the table that was requested, or nil for all tables.
     init(_ view: HeatView, table: String?) {
         self.view = view
         self.table = table
@@ -101,7 +101,7 @@ struct HeatReport {
             }.max() ?? 0
     }
 
-    /// Columns of the picture that have room beside the names of the rows.
+    /// Returns the number of time columns that fit on the terminal beside the row labels.
     static func columns(namesTables: Bool) -> Int {
         let labels = namesTables ? 3 : 2
         return max(20, Terminal.size().columns - labels * (labelWidth + 2))
@@ -139,7 +139,7 @@ struct HeatReport {
     private var isOfSlow: Bool { view.by == "slow" }
     private var client: String? { view.client.map(TextTable.plain) }
 
-    /// Where there is no row.
+    /// The message for a heat map without rows.
     private var emptyMessage: String {
         let isConfined = table != nil || client != nil || view.node != nil
         if isOfSlow { return "no \(isConfined ? "matching " : "")slow requests in this period" }
@@ -163,7 +163,7 @@ struct HeatReport {
         return "\(what), a column is \(step); from \(first)"
     }
 
-    /// When some of the columns begin, above them.
+    /// The line above the map, which labels some of the columns with their start time.
     private var timeAxis: String {
         var axis = ""
         for (index, column) in columns.enumerated() where axis.isEmpty || axis.count + 2 <= index {
@@ -197,7 +197,7 @@ struct HeatReport {
         }
     }
 
-    /// Keys that lie side by side often begin alike: the end is kept too.
+    /// Shortens a row label in the middle, because adjacent keys often share a prefix.
     private static func short(_ text: String) -> String {
         text.count > labelWidth ? "\(text.prefix(6))..\(text.suffix(labelWidth - 8))" : text
     }
@@ -227,7 +227,7 @@ struct HeatReport {
         return picture
     }
 
-    /// The place on the scale.
+    /// Returns the index in `scale` of the character for `rate`.
     private func level(_ rate: Double) -> Int {
         guard rate > 0, greatest > 0 else { return 0 }
         return max(1, Self.scale.count - 1 - Int(log2(greatest / rate)))
@@ -251,7 +251,7 @@ struct HeatReport {
 
     // MARK: Decisions
 
-    /// Those that are about many rows, or none.
+    /// The line above the map with the letters of events that do not concern exactly one row.
     private var marksAbove: String {
         var line = [Character](repeating: " ", count: columns.count)
         for (letter, mark) in marks where mark.row.value == nil {

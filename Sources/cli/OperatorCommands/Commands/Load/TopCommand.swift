@@ -55,7 +55,7 @@ enum TopCommand {
     }
 }
 
-/// The load of groups and shards as lines of text.
+/// Formats the load of tables, groups and shards.
 enum LoadReport {
     static func lines(_ top: TopView, _ palette: Palette) -> [String] {
         tables(top.tables, palette) + [""] + groups(top.groups, palette)
@@ -117,7 +117,7 @@ enum LoadReport {
         }
     }
 
-    /// Controllers of earlier releases report no costs.
+    /// Returns the COST column, or none if the controller is too old to report costs.
     private static func costColumn(_ percent: UInt8?) -> [TextTable.Column] {
         percent == nil ? [] : [.number("COST")]
     }
@@ -126,7 +126,7 @@ enum LoadReport {
         percent.map { ["\($0) %"] } ?? []
     }
 
-    /// Reads and writes per second; `-` if they were not reported.
+    /// Formats the sum of reads and writes per second, or `-` if they were not reported.
     static func operations<Rate: UnsignedInteger>(_ reads: Rate?, _ writes: Rate?) -> String {
         guard let reads, let writes else { return "-" }
         return Quantity.count(UInt64(reads) &+ UInt64(writes))

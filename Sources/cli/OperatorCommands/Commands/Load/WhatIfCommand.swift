@@ -75,7 +75,7 @@ enum WhatIfCommand {
 
     // MARK: The question
 
-    /// All but the names of `--lose` and `--fill`, which only the cluster knows.
+    /// Builds the scenario from the flags, except `--lose` and `--fill`, which need the cluster.
     private static func readQuestion(_ invocation: Invocation) throws(Failure) -> Question {
         var question = Question()
         question.added = try invocation.int("add", in: 1...100) ?? 0
@@ -136,7 +136,7 @@ enum WhatIfCommand {
         return changes
     }
 
-    /// In percent: `2x` is 200, `+30%` is 130; nil for anything else.
+    /// Parses a factor as a percentage: `2x` is 200, and `+30%` is 130. Returns nil if invalid.
     private static func share(_ text: Substring) -> UInt64? {
         guard let value = Double(text.dropLast()), value.isFinite else { return nil }
         let isChange = text.hasPrefix("+") || text.hasPrefix("-")
@@ -147,7 +147,7 @@ enum WhatIfCommand {
 
     // MARK: The cluster
 
-    /// Uncompressed; far more than any cluster has.
+    /// The limit for the uncompressed cluster state. It is far more than any cluster has.
     private static let copyBytesMax = 4 << 30
 
     private static func clusterCopy(
@@ -182,7 +182,7 @@ enum WhatIfCommand {
 
     // MARK: The plan
 
-    /// The plan of the first thing that the cluster lets be done now.
+    /// Saves the plan of the first recommended action that the cluster does not refuse now.
     private static func writePlan(
         _ file: String, _ advice: [Forecast.Advice], _ cluster: Cluster
     ) throws(Failure) {

@@ -192,7 +192,7 @@ extension WhoReport {
     }
 }
 
-/// Slow requests as lines of text.
+/// Formats the slow request log.
 enum SlowReport {
     static func lines(_ requests: [SlowRequestView]) -> [String] {
         guard !requests.isEmpty else { return ["no slow requests"] }
@@ -223,7 +223,7 @@ enum SlowReport {
             + "waited for \(Quantity.milliseconds(request.waitedMillis))"
     }
 
-    /// Where its time went.
+    /// Formats the time that a request spent in the router and at each node.
     private static func stages(_ request: SlowRequestView) -> String {
         let tried = request.tried
         guard tried.count > 1 || tried.first?.node.value == nil && !tried.isEmpty else {

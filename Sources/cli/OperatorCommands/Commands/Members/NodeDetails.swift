@@ -8,7 +8,7 @@ import SettingsCore
 
 struct NodeDetails {
     let node: APIReply<NodeView>
-    /// Includes groups for which the node holds only hints or an incomplete replica.
+    /// The node's groups, including those for which it holds only hints or an incomplete replica.
     let groups: [APIReply<GroupView>]
     /// Running operations on the node or on one of its groups.
     let operations: [APIReply<OperationView>]
@@ -71,7 +71,7 @@ struct NodeDetails {
 }
 
 extension NodeView {
-    /// The state in text output. JSON has no `drained`: its values are frozen.
+    /// The state for text output, which adds `drained`. The values in JSON must not change.
     var displayedState: String {
         let isExcluded = state == "draining" || (state == "up" && weight == 0)
         return isExcluded && replicas == 0 ? "drained" : state
@@ -80,7 +80,7 @@ extension NodeView {
 
 /// Advice that several commands on nodes append to their message.
 enum NodeAdvice {
-    /// Empty unless the node is known to have weight 0, as it does after `node decommission`.
+    /// Returns a caveat if the node has weight 0, as after `node decommission`, or else nothing.
     static func weightCaveat(for name: String, in cluster: Cluster) -> String {
         let nodes = (try? cluster.call(API.ListNodes()))?.nodes ?? []
         guard nodes.contains(where: { $0.name == name && $0.weight == 0 }) else { return "" }

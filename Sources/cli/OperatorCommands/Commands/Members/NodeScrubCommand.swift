@@ -58,9 +58,9 @@ enum NodeScrubCommand {
     }
 }
 
-/// Checks of disks as text and as JSON.
+/// Formats the scrub status of a node's disks as text and as JSON.
 enum ScrubReport {
-    /// `node-2: scrub 37 %  1.2 GiB of 3.3 GiB`.
+    /// Returns a progress line such as `node-2: scrub 37 %  1.2 GiB of 3.3 GiB`.
     static func progress(_ node: String, _ disks: [ScrubStatus]) -> String {
         let (done, total) = sums(disks)
         let percent = total == 0 ? 100 : done * 100 / total

@@ -123,7 +123,8 @@ enum MetadataCommands {
     /// A migration that reports no progress for this long times out.
     private static let stallSecondsMax = 120.0
 
-    /// Waits until a controller is active on the new backend, and returns its report. Throws if the old one stays.
+    /// Waits until a controller is active on the new backend, and returns its report. Throws if the
+    /// migration fails or stalls.
     private static func wait(
         for id: String, _ to: String, _ controllers: ControllerClient
     ) throws(Failure) -> APIReply<MetadataBackendView> {

@@ -78,7 +78,7 @@ enum MetadataRestoreCommands {
             ], run: recover),
     ]
 
-    /// The bare `restore` also restores a whole cluster, if it is given `--data`.
+    /// Adds `--data` to the former command `restore`, which then restores a whole cluster.
     static func addClusterRestore(to command: inout Command) {
         let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")
         command.flags += [data] + ClusterRestore.flags
@@ -124,7 +124,7 @@ enum MetadataRestoreCommands {
             origin: "the nodes' records alone")
     }
 
-    /// For the audit log of what is restored: the command line as far as it decides about it.
+    /// Returns the audit log entry for this restore, with the flags that affect its result.
     private static func request(
         _ invocation: Invocation, _ target: RestoreTarget
     ) -> MetadataRecovery.Request {

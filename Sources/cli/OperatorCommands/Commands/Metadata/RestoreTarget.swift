@@ -14,19 +14,20 @@ import ReplicationCore
 import SecurityCore
 import SecurityFiles
 
-/// Where the metadata is written: the directory of a controller that gets it, or etcd.
+/// The destination of restored metadata: a controller's data directory, or etcd.
 struct RestoreTarget {
-    /// Nil: into the directory.
+    /// The etcd to write to, or nil if the destination is `directory`.
     private let etcd: (transfer: EtcdTransfer, prefix: String)?
     private(set) var directory: String
     private(set) var name: String
     private(set) var peers: [(name: String, address: String)]
     /// The RPC addresses of the nodes to query.
     private(set) var nodes: [String]
-    /// The data directories of the playground's other controllers, which must not act on what they have.
+    /// The playground's other controllers. They must hold no metadata, or one could become active.
     private var others: [(name: String, data: String)] = []
     private var playgroundIdentity: String?
-    /// The playground's copy of the seal, from which its next start gives the controllers theirs.
+    /// The directory with the playground's copy of the CA root secret, which controllers get at
+    /// start.
     private var rootSecretCopy: String?
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -102,7 +103,7 @@ struct RestoreTarget {
 
     private var security: String { directory + "/security" }
 
-    /// Explains that the target lacks the CA root secret; nil if it can issue certificates.
+    /// Returns a warning if the target lacks the CA root secret, and so cannot issue certificates.
     func lack(of state: SecurityState?) -> String? {
         // An authority of the operator's own has no seal.
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
@@ -117,8 +118,8 @@ struct RestoreTarget {
             + "rotate --new-root-secret)"
     }
 
-    /// Why nothing may be written there: it is another user's, it holds metadata, or the directory of
-    /// another controller does, which would act on its own.
+    /// Returns why nothing may be written, or nil: the destination holds metadata or belongs to
+    /// another user, or another controller still holds metadata and could become active.
     func objection() throws(Failure) -> Failure? {
         let beside = others.filter { Self.metadata(in: $0.data) != nil }
         guard beside.isEmpty else {
@@ -150,15 +151,15 @@ struct RestoreTarget {
         return DirectoryOwnership(directory).refusal.map { Failure(.refused, $0) }
     }
 
-    /// The file or directory that makes a data directory one with metadata; nil when there is none.
+    /// Returns the path that shows that a data directory holds metadata, or nil if it holds none.
     private static func metadata(in directory: String) -> String? {
         [directory + "/quorum/identity", directory + "/metadata"].first {
             FileManager.default.fileExists(atPath: $0)
         }
     }
 
-    /// Makes the directory that of the first controller of a new group with these records. The identity
-    /// comes last: a crash before leaves a directory that does not count.
+    /// Writes the records to etcd, or as the first member of a new metadata group. The identity
+    /// file is written last, so that a crash leaves a directory that counts as empty.
     func write(_ recovered: RecoveredMetadata, clock: UInt64) throws(Failure) {
         if let objection = try objection() { throw objection }
         let state = RevisionedState(

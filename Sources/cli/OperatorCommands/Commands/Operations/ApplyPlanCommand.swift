@@ -39,7 +39,7 @@ enum ApplyPlanCommand {
 
 /// Reads the output of `--dry-run -o json`.
 private enum PlanFile {
-    /// As large as a request with it may be: a plan names the bounds of shards.
+    /// A plan includes shard boundaries, so it may be as large as a request.
     private static let bytesMax = Limits.frameBytesMax
 
     /// Reads the plan in the file `path`, or from standard input for `-`.

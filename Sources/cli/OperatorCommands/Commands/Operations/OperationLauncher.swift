@@ -29,9 +29,9 @@ struct OperationLauncher {
 
     /// Starts an operation, and waits for it to finish if the flags ask for that.
     ///
-    /// - Parameter wanted: the step in which an operation that went well ends; nil: `done` for one
-    ///   that is asked for by this request, `cancelled` for one that is under way.
-    /// - Parameter waitsByDefault: waits without `--wait` even if the output is not a terminal.
+    /// - Parameter wanted: The final step that counts as success. Nil selects `cancelled` if the
+    ///   request has cancelled an operation, and `done` otherwise.
+    /// - Parameter waitsByDefault: Whether to wait without `--wait`.
     func start<Request: APIRequest>(
         _ request: Request,
         wanted: OperationView.Step? = .done, waitsByDefault: Bool = Terminal.outputIsTTY

@@ -23,7 +23,7 @@ enum OperationReport {
         }
     }
 
-    /// Whether it ended without succeeding, so that its progress is no longer known.
+    /// Returns whether the operation ended without success, so that its progress is meaningless.
     private static func isOver(_ entry: OperationView) -> Bool {
         entry.finished && entry.knownStep != .done
     }
@@ -71,7 +71,7 @@ enum OperationReport {
         return lines
     }
 
-    /// `80.0 MiB/s` and `14 s left`, while a copy goes on.
+    /// Returns texts such as `80.0 MiB/s` and `14 s left`, or nil unless a copy is running.
     static func pace(_ entry: OperationView) -> (rate: String, left: String)? {
         guard let rate = entry.bytesPerSecond.value else { return nil }
         let left = entry.secondsLeft.value.map {
@@ -80,7 +80,7 @@ enum OperationReport {
         return ("\(Quantity.bytes(rate))/s", left ?? "time left unknown")
     }
 
-    /// `group 1 keeps its copy for 42 s more`.
+    /// Describes the source's copy of a moved shard: `group 1 keeps its copy for 42 s more`.
     private static func formerCopy(_ copy: FormerCopyView) -> String {
         let (group, note) = (copy.group, copy.note)
         if !note.isEmpty { return "group \(group) still has its copy: \(note)" }
@@ -128,7 +128,7 @@ enum OperationReport {
         OperationRecord.Kind.words(for: entry.kind)
     }
 
-    /// The step in words, with color.
+    /// Returns the operation's step as colored text.
     private static func step(_ entry: OperationView, _ palette: Palette) -> String {
         switch entry.knownStep {
         case .done: palette.good("done")
@@ -137,7 +137,7 @@ enum OperationReport {
         }
     }
 
-    /// The step in words, and whether the operation is held or on its way back.
+    /// Returns the operation's step as text, and says if it is paused or rolling back.
     static func words(_ entry: OperationView) -> String {
         let step = OperationRecord.Step.words(for: entry.step)
         if entry.finished { return step }
@@ -151,7 +151,7 @@ enum OperationReport {
         return entries.map { "\(time($0.at))  \(TextTable.plain($0.text))" }
     }
 
-    /// The verdict, then each finding and what to do about it.
+    /// Formats the output of `doctor`: the verdict, then each finding with its advice.
     static func findings(_ examination: DoctorView, _ palette: Palette) -> [String] {
         let findings = examination.findings
         let notices = findings.count { $0.severity == "notice" }
@@ -196,7 +196,7 @@ enum OperationReport {
         return lines
     }
 
-    /// Local time of day, with the date when it is another day's.
+    /// Formats Unix milliseconds as local date and time. Nil and 0 become `-`.
     static func time(_ milliseconds: (some BinaryInteger)?) -> String {
         guard let milliseconds, milliseconds > 0 else { return "-" }
         let time = LocalTime(milliseconds: Int(clamping: milliseconds))

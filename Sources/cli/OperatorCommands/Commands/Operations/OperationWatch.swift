@@ -4,14 +4,14 @@ import Glibc
 import OperatorClient
 import Quantities
 
-/// Polls an operation until it has ended. Polling changes nothing, so the watcher may go at any time.
+/// Polls an operation until it has ended. Polling has no effect, so it can stop at any time.
 struct OperationWatch {
-    /// The pause between polls grows by a millisecond each time, so that a short operation is not waited for long.
+    /// The pause between polls grows by a millisecond each time, so short operations return fast.
     private static let intervalMilliseconds = 25...200
-    /// A controller that restarts is waited for this long.
+    /// How long to keep polling while no controller responds, as during a restart.
     private static let absenceSecondsMax = 60.0
     private static let barWidth = 20
-    /// A shorter bar is omitted.
+    /// The progress bar is omitted if fewer columns are free.
     private static let barWidthMin = 3
 
     let cluster: Cluster
@@ -22,7 +22,7 @@ struct OperationWatch {
         self.id = id
     }
 
-    /// The operation as it ended. Ctrl-C ends the watching, not the operation.
+    /// Waits for the operation to end, and returns it. Ctrl-C stops the wait, not the operation.
     func run() throws(Failure) -> APIReply<OperationView> {
         let signals = SignalWatch()
         var lastWords = ""
@@ -78,8 +78,8 @@ struct OperationWatch {
         Terminal.say("it needs operator action: see kvctl doctor")
     }
 
-    /// `operation 7: copying [##########..........] 52 %  1.2 GiB of 2.3 GiB, 80.0 MiB/s, 14 s left`.
-    /// Where that is too long for the terminal the bar gives way, and then the note at the end is cut.
+    /// Returns a line such as `operation 7: copying [#####.....] 52 %  1.2 GiB of 2.3 GiB`. On a
+    /// narrow terminal the bar shrinks first, and then the end of the line is cut.
     private func line(_ operation: OperationView) -> String {
         let percent = operation.percent
         let head = "operation \(id): \(OperationReport.words(operation)) "
@@ -107,8 +107,8 @@ struct OperationWatch {
             + String(repeating: ".", count: width - filled) + "] "
     }
 
-    /// Rate and time left, or why there is none. Without a rate there is nothing honest to say about
-    /// the end, and in steps that copy nothing there is nothing to say.
+    /// Returns the copy rate and time left, or why they are unknown. Nil if nothing is being
+    /// copied.
     private func pace(_ operation: OperationView, isCopied: Bool) -> String? {
         if operation.paused { return "paused" }
         let copies = [.copying, .catchingUp, .moving].contains(operation.knownStep)

@@ -4,7 +4,6 @@ import OperatorClient
 import Quantities
 
 enum PlanReport {
-    /// Lines about a plan document.
     static func lines(_ plan: PlanDocument, _ palette: Palette) -> [String] {
         var lines = [palette.strong("plan") + ": " + plan.summary]
         if let grounds = plan.grounds, !grounds.isEmpty {
@@ -40,7 +39,7 @@ enum PlanReport {
         "  method   \(method.kind): \(method.reason)"
     }
 
-    /// What is copied, and about how long that takes.
+    /// Formats the amount of data to copy and the estimated duration.
     private static func copies(_ plan: PlanDocument) -> [String] {
         guard let bytes = plan.bytes.value else {
             return ["  copies   unknown: the size has not been measured yet"]
@@ -76,7 +75,7 @@ enum PlanReport {
         }
     }
 
-    /// What each group or node has before and after.
+    /// Formats a table of each group's or node's load before and after the plan.
     private static func forecasts(
         _ title: String, _ entries: [ForecastView], _ palette: Palette
     ) -> [String] {

@@ -83,7 +83,7 @@ enum ShardCommands {
         }
     }
 
-    /// A split changes only where data is stored, so a script can go on without it.
+    /// Reports that a hash cannot be split, and succeeds: a script can go on without the split.
     private static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
         Terminal.say(
             "kvctl: nothing was split: '\(name)' is a hash in \(Table.keyspace), which stays in one"
@@ -104,7 +104,7 @@ enum ShardCommands {
             API.Merge(shard: shard, copy: forcesCopy(invocation)))
     }
 
-    /// Nil without the flag, because controllers of earlier releases do not know the argument.
+    /// Returns true for `--copy` and else nil, since earlier controllers do not know the argument.
     private static func forcesCopy(_ invocation: Invocation) -> Bool? {
         invocation.has("copy") ? true : nil
     }

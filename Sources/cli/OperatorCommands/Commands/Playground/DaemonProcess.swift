@@ -3,11 +3,11 @@
 import FoundationEssentials
 import Glibc
 
-/// A process that a playground started. A pid alone may have been given to another program since;
-/// the start time and the command line say whether it is still the one.
+/// A process that a playground started. Its PID may have been reused since, so the start time and
+/// the command line identify it too.
 struct DaemonProcess: Codable, Hashable {
     var pid: Int32
-    /// When it started, in clock ticks since boot, as the kernel tells.
+    /// The start time of the process, in clock ticks since boot.
     var startTicks: UInt64
 
     /// POSIX_SPAWN_SETSID, which the headers hide behind a feature macro.
@@ -63,7 +63,7 @@ struct DaemonProcess: Codable, Hashable {
         }
     }
 
-    /// Whether it runs, and is the program of `plan` that was started then.
+    /// Returns whether this process still runs, with the start time and arguments that it had.
     func isRunning(_ plan: DaemonPlan) -> Bool {
         ProcessTable.reap(pid)
         guard let ticks = ProcessTable.startTicks(pid), ticks == startTicks else { return false }
@@ -73,18 +73,17 @@ struct DaemonProcess: Codable, Hashable {
             ?? true
     }
 
-    /// Whether it is dead, but for threads that have yet to let go of its files.
+    /// Whether the process has died, but some of its threads still hold its files open.
     var isEnding: Bool { ProcessTable.isEnding(pid) }
 
-    /// Sends `signal`. Precondition: `isRunning` was true a moment ago.
+    /// Sends `signal`. Call `isRunning` just before, since the PID may have been reused.
     func signal(_ signal: Int32) { kill(pid, signal) }
 }
 
-/// What /proc tells.
+/// Reads the state of processes from /proc.
 enum ProcessTable {
-    /// Start time of a live process in clock ticks since boot; nil when there is none, or when it
-    /// is dead and only waits to be reaped. One whose first thread has ended has its files, and locks on
-    /// them, until the last one has.
+    /// Returns the start time of a process in clock ticks since boot, or nil if it has ended. A
+    /// process holds its files and locks until its last thread ends, so it counts until then.
     static func startTicks(_ pid: Int32) -> UInt64? {
         guard let fields = status(pid) else { return nil }
         return isDead(fields) && !hasFurtherThreads(fields) ? nil : UInt64(fields[19])
@@ -94,7 +93,7 @@ enum ProcessTable {
         status(pid).map { isDead($0) && hasFurtherThreads($0) } ?? false
     }
 
-    /// The fields of `stat` behind the program's name.
+    /// Returns the fields of /proc/PID/stat that follow the program's name.
     private static func status(_ pid: Int32) -> [Substring]? {
         guard let bytes = read("/proc/\(pid)/stat") else { return nil }
         // The name stands in parentheses and may hold anything.
@@ -115,8 +114,7 @@ enum ProcessTable {
             .map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Takes note of the death of a child, so that it does not stay as a zombie. No effect on
-    /// processes that are not children.
+    /// Reaps a child that has died, so that it leaves no zombie. Other processes are not affected.
     static func reap(_ pid: Int32) { waitpid(pid, nil, WNOHANG) }
 
     private static func read(_ path: String) -> [UInt8]? {

@@ -5,14 +5,13 @@ import Glibc
 import OperatorClient
 import Quantities
 
-/// Watches a playground; on a terminal by redrawing a screen, elsewhere by a line for each change.
+/// Shows a playground's status: as a full screen on a terminal, or else as a line per change.
 struct LiveStatus {
     private let palette: Palette
     private var lastLine = ""
     private var operations: [String: (count: Double, at: UInt64)] = [:]
 
-    /// Shows `playground` until a signal asks to stop, then stops it; or until it was stopped by
-    /// someone else.
+    /// Shows the status until another kvctl stops the playground, or a signal makes this one do so.
     static func run(
         _ playground: inout Playground, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
@@ -42,7 +41,7 @@ struct LiveStatus {
 
     private init(palette: Palette) { self.palette = palette }
 
-    /// True when the daemons were stopped by someone else, false when a signal asks to stop.
+    /// Returns true once another kvctl has stopped the daemons, and false after a stop signal.
     private mutating func watch(
         _ playground: inout Playground, isScreen: Bool
     ) throws(Failure) -> Bool {

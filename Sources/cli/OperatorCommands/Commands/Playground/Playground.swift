@@ -6,15 +6,15 @@ import Glibc
 import KVBase
 import OperatorClient
 
-/// The daemons of a playground. A copy of what the directory says; changes are written at once.
+/// Starts and stops the daemons of a playground. Each process is recorded in its directory.
 struct Playground {
     let directory: PlaygroundDirectory
     private(set) var state: PlaygroundState
     let signals: SignalWatch
 
-    /// Seconds a daemon gets to end after SIGTERM.
+    /// The seconds that a daemon gets to exit after SIGTERM, before it is killed.
     static let stopSeconds = 15.0
-    /// How long a daemon that was started waits for what others lack.
+    /// The seconds that `playground start` waits for the cluster once the daemon itself is alive.
     private static let clusterPatience = 15.0
     private static let interruption = "interrupted while starting"
 
@@ -41,7 +41,7 @@ struct Playground {
         state.processes[daemon.name]?.isRunning(daemon) ?? false
     }
 
-    /// Waits for daemons that were killed a moment ago: they seem to run as long as they hold their files.
+    /// Waits for daemons that were just killed, since they seem to run while they hold their files.
     func awaitEnding() throws(Failure) {
         let deadline = Deadline(seconds: 10)
         while !deadline.hasPassed, state.processes.values.contains(where: \.isEnding) {
@@ -49,21 +49,21 @@ struct Playground {
         }
     }
 
-    /// Takes up what another kvctl changed; false when the playground is gone.
+    /// Rereads the state, which another kvctl may have changed. Returns false if it is gone.
     mutating func reload() throws(Failure) -> Bool {
         guard let state = try directory.state() else { return false }
         self.state = state
         return true
     }
 
-    /// Lets the next start run Prometheus as `plan` says. It is no part of the cluster, so that an
-    /// old playground may get one; one that runs goes on with the rules that it has.
+    /// Sets the plan for the next start of Prometheus, unless Prometheus is already running.
     mutating func use(_ plan: PrometheusPlan) {
         guard !daemons.contains(where: { $0.kind == .prometheus && isRunning($0) }) else { return }
         state.plan.prometheus = plan
     }
 
-    /// Lets daemons of these kinds back up to `location` from their next start on: the metadata or the data.
+    /// Sets a backup option for the next start. Throws if a daemon of these `kinds` is running with
+    /// another value.
     mutating func use(
         _ location: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
         by kinds: [DaemonPlan.Kind]
@@ -84,7 +84,7 @@ struct Playground {
         state.plan[keyPath: backup] = location
     }
 
-    /// Plans nodes that are not there yet, and names them. They stay with the playground once one of them was started.
+    /// Adds nodes to the plan and returns their names. The plan is saved when one of them starts.
     mutating func add(nodes count: Int, isSpare: Bool) throws(Failure) -> [String] {
         let former = Set(daemons.map(\.name))
         guard state.plan.nodesNow + count <= PlaygroundPlan.nodesMax else {
@@ -99,8 +99,8 @@ struct Playground {
 
     // MARK: Starting
 
-    /// Throws when a port that `daemons` need is taken, and stays so for a moment: a process that
-    /// was just killed keeps its ports until its last thread has returned from the disk.
+    /// Throws if a port of `daemons` stays in use for two seconds. A process that was just killed
+    /// keeps its ports until its last thread has finished its I/O.
     func checkPorts(of daemons: [DaemonPlan]) throws(Failure) {
         let deadline = Deadline(seconds: 2)
         for daemon in daemons {
@@ -151,7 +151,7 @@ struct Playground {
         }
     }
 
-    /// Sees to it that a daemon has its certificate, and who started it too.
+    /// Issues the certificates of a daemon and of the playground's owner, if they are missing.
     private func admit(_ daemon: DaemonPlan) throws(Failure) {
         guard let security = state.plan.security,
             [.controller, .node, .router].contains(daemon.kind)
@@ -162,7 +162,7 @@ struct Playground {
         if let own = directory.publicFile(state).identity { try authority.admitPerson(in: own) }
     }
 
-    /// Who started a closed playground stays known there: another authority may have taken over since.
+    /// Reissues the certificate of a secure playground's owner if the CA has changed since.
     static func renewIdentity(in path: String) throws(Failure) {
         let directory = try PlaygroundDirectory(path)
         guard let state = try directory.state(), let security = state.plan.security,
@@ -206,8 +206,8 @@ struct Playground {
         return removed
     }
 
-    /// Lets a new node register before the next one starts, so that node-1 gets id 1 and so on. One
-    /// that takes long, or dies, is found out by `waitUntilReady`.
+    /// Waits briefly for a new node to register, so that node-1 gets ID 1 and so on.
+    /// `waitUntilReady` reports a node that is slow or dies.
     private func awaitAdmission(of daemon: DaemonPlan) throws(Failure) {
         let deadline = Deadline(seconds: 2)
         while !deadline.hasPassed, isRunning(daemon) {
@@ -217,8 +217,8 @@ struct Playground {
         }
     }
 
-    /// Waits until `daemons` serve and every group of the cluster has a leader, `seconds` at most;
-    /// notices a daemon that dies at once.
+    /// Waits up to `seconds` until `daemons` are ready and every group has a leader. Throws at once
+    /// if a daemon exits.
     mutating func waitUntilReady(_ daemons: [DaemonPlan], seconds: Double) throws(Failure) {
         let deadline = Deadline(seconds: seconds)
         var readiness = ReadinessCheck(self, skipsForgotten: true)
@@ -236,8 +236,8 @@ struct Playground {
         }
     }
 
-    /// Waits until `daemon` does its part, `seconds` at most, and a while for the rest of the cluster. Answers what
-    /// the cluster lacks then, nil when it serves; throws when the daemon itself is not ready.
+    /// Waits up to `seconds` for `daemon`, and throws if it is not ready by then. Returns why the
+    /// rest of the cluster does not serve yet, or nil if it does.
     mutating func waitUntilStarted(
         _ daemon: DaemonPlan, seconds: Double
     ) throws(Failure) -> String? {
@@ -260,7 +260,7 @@ struct Playground {
         return nil
     }
 
-    /// What keeps `daemons` and the cluster from serving; throws when one of them is dead.
+    /// Returns what keeps `daemons` or the cluster from serving. Throws if one of them has exited.
     private mutating func obstacle(
         to daemons: [DaemonPlan], _ readiness: inout ReadinessCheck
     ) throws(Failure) -> ReadinessCheck.Obstacle? {
@@ -278,7 +278,7 @@ struct Playground {
 
     // MARK: Stopping
 
-    /// Ends `daemons` as when their machines fail: all at once, and none of them can say goodbye.
+    /// Kills `daemons` at once, as a machine failure would. Returns the names of those that ran.
     mutating func kill(_ daemons: [DaemonPlan]) throws(Failure) -> [String] {
         let running = daemons.filter(isRunning)
         signal(SIGKILL, running)
@@ -290,8 +290,8 @@ struct Playground {
         return running.map(\.name)
     }
 
-    /// Ends those of `daemons` that run: Prometheus, routers, nodes, controllers, then etcd, each kind with
-    /// SIGTERM and, when that does not help, SIGKILL. Returns the names of those it ended.
+    /// Stops `daemons` with SIGTERM, or SIGKILL after a timeout, and returns the names of those
+    /// that ran. The order is Prometheus, routers, nodes, controllers and etcd.
     @discardableResult
     mutating func stop(_ daemons: [DaemonPlan]) throws(Failure) -> [String] {
         var stopped: [String] = []
@@ -321,7 +321,7 @@ struct Playground {
         for daemon in daemons { state.processes[daemon.name]?.signal(signal) }
     }
 
-    /// Returns those that still run after `seconds`.
+    /// Waits up to `seconds` for `daemons` to exit, and returns those that still run.
     private func waitForEnd(of daemons: [DaemonPlan], seconds: Double) -> [DaemonPlan] {
         let deadline = Deadline(seconds: seconds)
         var left = daemons.filter(isRunning)
@@ -334,7 +334,7 @@ struct Playground {
 
     // MARK: Helpers
 
-    /// The end of a daemon's log, as the rest of a message.
+    /// Returns the last lines of a daemon's log, formatted to be appended to an error message.
     func tail(of daemon: DaemonPlan) -> String {
         let lines =
             LocalFiles.tail(of: daemon.log, bytesMax: 16_384)?.split(separator: "\n").suffix(15)

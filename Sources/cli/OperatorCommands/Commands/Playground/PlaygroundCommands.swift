@@ -279,7 +279,7 @@ enum PlaygroundCommands {
         return plan
     }
 
-    /// A playground keeps its numbers: flags that say otherwise are refused, not ignored.
+    /// Throws if a flag contradicts the topology with which the playground was created.
     private static func refuseContradiction(
         _ invocation: Invocation, _ old: PlaygroundPlan, _ requested: PlaygroundPlan,
         _ directory: PlaygroundDirectory
@@ -372,7 +372,7 @@ enum PlaygroundCommands {
         }
     }
 
-    /// All of them at once: one may wait for another.
+    /// Starts all `daemons` before it waits for any of them, because they may depend on each other.
     private static func start(
         _ daemons: [DaemonPlan], of playground: inout Playground, _ timeout: Double
     ) throws(Failure) {
@@ -408,7 +408,7 @@ enum PlaygroundCommands {
         }
     }
 
-    /// The daemon that was named, or all of a zone.
+    /// Runs `body` for the daemon that the argument names, or for all nodes of that zone.
     private static func withDaemons(
         _ invocation: Invocation,
         _ body: (inout Playground, [DaemonPlan]) throws(Failure) -> Void
@@ -469,7 +469,7 @@ enum PlaygroundCommands {
     }
 }
 
-/// What to do with a cluster that runs.
+/// The connection details and example commands that `playground up` prints.
 enum PlaygroundHints {
     static func lines(_ playground: Playground, isDetached: Bool) -> [String] {
         guard let router = playground.daemons.first(where: { $0.kind == .router }) else {

@@ -9,7 +9,7 @@ import SecurityFiles
 struct PlaygroundState: Codable {
     var version = 1
     var plan: PlaygroundPlan { didSet { version = plan.version } }
-    /// By daemon name. A process may have died since.
+    /// The processes that were started, by daemon name. A process may have died since.
     var processes: [String: DaemonProcess] = [:]
     /// Ids that the controller gave to nodes, by name.
     var nodeIDs: [String: Int] = [:]
@@ -22,14 +22,14 @@ struct PlaygroundState: Codable {
     }
 }
 
-/// A directory with a playground in it, or one that is to get one.
+/// The directory of an existing or future playground.
 ///
-/// `playground.json` is for everyone to read, `playground-state.json` for kvctl itself. Both are
+/// `playground.json` is for other programs, and `playground-state.json` for kvctl itself. Both are
 /// replaced atomically.
 struct PlaygroundDirectory {
-    /// Absolute, without a slash at the end.
+    /// The absolute path, without a trailing slash.
     let path: String
-    /// Where the daemons' programs are.
+    /// The directory that holds the daemons' executables.
     let binaries: String
 
     private static let stateName = "playground-state.json"
@@ -76,14 +76,15 @@ struct PlaygroundDirectory {
         }
     }
 
-    /// Where kvctl has the seal beside the controllers, which tests and people are free to wipe.
+    /// The directory with kvctl's copy of the CA root secret, which survives wiping the
+    /// controllers.
     var authority: String { file("authority") }
 
     func daemons(_ state: PlaygroundState) -> [DaemonPlan] {
         state.plan.daemons(in: path, binaries: binaries)
     }
 
-    /// Writes both files.
+    /// Writes `playground-state.json` and `playground.json`.
     func save(_ state: PlaygroundState) throws(Failure) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted, .withoutEscapingSlashes]
@@ -94,7 +95,7 @@ struct PlaygroundDirectory {
         try replace(PlaygroundFile.fileName, with: Data(text.utf8))
     }
 
-    /// What `playground.json` says of `state`.
+    /// Returns the content of `playground.json` for `state`.
     func publicFile(_ state: PlaygroundState) -> PlaygroundFile {
         var file = PlaygroundFile(routers: [], nodes: [], controllers: [])
         if state.version > 1 { file.version = state.version }
@@ -132,8 +133,7 @@ struct PlaygroundDirectory {
         try replace("\(daemon.name)/\(name)", with: Data(text.utf8))
     }
 
-    /// Keeps other kvctl processes from changing the playground until the result goes away.
-    /// Precondition: the directory exists.
+    /// Locks out other kvctl processes while the returned object lives. The directory must exist.
     func lock() throws(Failure) -> PlaygroundLock {
         try PlaygroundLock(file(Self.lockName))
     }

@@ -3,38 +3,39 @@
 import Glibc
 import OperatorClient
 
-/// The numbers a playground is made from; they stay the same for its whole life, but for the nodes that are added.
+/// The topology and options of a playground. The topology is fixed, except for added nodes.
 struct PlaygroundPlan: Codable, Hashable {
     var nodes = 4
-    /// How many of `nodes` are spares; the last ones.
+    /// The number of spares, which are the last of `nodes`.
     var spares = 1
     var routers = 1
     var controllers = 1
     var replicas = 3
     var groups = 2
-    /// Data directories of each node.
+    /// The number of data directories of each node.
     var disks = 1
     var portBase = 7000
-    /// `etcd`: the controllers keep their metadata in a local etcd; nil: among themselves.
+    /// The metadata backend: `etcd` for a local etcd, or nil for the embedded one.
     var metadata: String?
-    /// Zones that the nodes are spread over in turn; nil: they have none.
+    /// The number of zones, to which nodes are assigned in turn. Nil if nodes have no zones.
     var zones: Int?
-    /// Nodes that came later: whether each began as a spare.
+    /// One entry for each node of `playground add`, which says whether it began as a spare.
     var added: [Bool]?
-    /// Where the metadata is backed up to; nil: nowhere.
+    /// The destination of the metadata backup, if there is one.
     var backup: String?
-    /// Likewise the data.
+    /// The destination of the data backup, if there is one.
     var dataBackup: String?
-    /// The destination of both backups, instead of the two above.
+    /// The shared destination of both backups, which replaces `backup` and `dataBackup`.
     var backupDestination: String?
     /// The path of the encryption key file.
     var backupKey: String?
     /// Nil disables authentication, as in playgrounds created before certificates existed.
     var security: PlaygroundSecurity?
-    /// Nil when there is none beside the cluster.
+    /// The playground's Prometheus, if it has one.
     var prometheus: PrometheusPlan?
 
-    /// Programs that do not know of these numbers would leave nodes out.
+    /// The version of the state file. Zones and added nodes need 2, since an older kvctl ignores
+    /// them.
     var version: Int { zones == nil && added == nil ? 1 : 2 }
     var nodesNow: Int { nodes + (added?.count ?? 0) }
 
@@ -53,11 +54,11 @@ struct PlaygroundPlan: Codable, Hashable {
     static let nodesMax = 100
     static let disksMax = 16
 
-    /// Ports from the base on: two for each router, one for Prometheus and one for nothing, two for
-    /// each controller, two for each node, then two for etcd.
+    /// The offset of the first controller port. Each router, controller, node and etcd has two
+    /// ports, in that order. Prometheus has one of the two after the routers.
     private static let controllerPorts = 2 * routersMax + 2
     private static let nodePorts = controllerPorts + 2 * controllersMax
-    /// Ports that a plan may use, from its base on.
+    /// The number of ports that a playground may use, starting at `portBase`.
     static let portSpan = nodePorts + 2 * nodesMax + 2
 
     /// The daemons in the order in which they start. `directory` is absolute.
@@ -107,7 +108,7 @@ struct PlaygroundPlan: Codable, Hashable {
     }
 }
 
-/// One daemon of a playground.
+/// The command line, ports and files of one daemon of a playground.
 struct DaemonPlan {
     enum Kind: String, CaseIterable {
         case etcd, controller, node, router, prometheus
@@ -125,20 +126,19 @@ struct DaemonPlan {
 
     var kind: Kind
     var name: String
-    /// Path of the program.
+    /// The path of the executable.
     var binary: String
-    /// The directory of its own.
+    /// The directory that holds all of the daemon's files except its log.
     var home: String
     var log: String
-    /// Its service port (RPC, Redis protocol, web); the admin port is the next one, but that of
-    /// Prometheus the same.
+    /// The daemon's service port. Its admin port is the next one, except for Prometheus.
     var port: Int
     var isSpare: Bool
-    /// How many data directories it has.
+    /// The number of data directories.
     var disks: Int
     /// Only nodes have a zone.
     var zone: String?
-    /// Without the program's name.
+    /// The command-line arguments, without the program's name.
     private(set) var arguments: [String] = []
 
     static func prometheus(_ plan: PrometheusPlan, in directory: String, port: Int) -> DaemonPlan {
@@ -155,15 +155,15 @@ struct DaemonPlan {
 
     var address: String { "127.0.0.1:\(port)" }
     var admin: String { kind == .prometheus ? address : "127.0.0.1:\(port + 1)" }
-    /// Where its pages are.
+    /// The URL of the daemon's admin HTTP server.
     var url: String { "http://\(admin)" }
 
-    /// `data`, or `data-1`, `data-2`, ... when there are several.
+    /// The paths of the data directories: `data`, or `data-1`, `data-2` and so on.
     var data: [String] {
         disks == 1 ? [home + "/data"] : (1...disks).map { "\(home)/data-\($0)" }
     }
 
-    /// Each port with what it serves.
+    /// The daemon's ports, each with its purpose for error messages.
     var ports: [(port: Int, use: String)] {
         switch kind {
         case .etcd: [(port, "clients"), (port + 1, "peers")]
@@ -215,9 +215,9 @@ struct DaemonPlan {
     }
 }
 
-/// The etcd of this machine.
+/// Locates the etcd executable on this machine.
 enum EtcdProgram {
-    /// Where it is installed; just its name when it is not.
+    /// The path of the executable, or just `etcd` if it is not installed.
     static var path: String {
         let search = getenv("PATH").map { String(cString: $0) } ?? ""
         let places = search.split(separator: ":").map(String.init) + ["/usr/bin", "/usr/local/bin"]

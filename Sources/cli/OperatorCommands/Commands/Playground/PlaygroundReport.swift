@@ -13,7 +13,7 @@ struct PlaygroundReport {
 
     let daemons: [Daemon]
     private let removedNodes: [String]
-    /// The controller's `status`; nil when it does not answer.
+    /// The controller's response to `status`, or nil if no controller responds.
     let status: APIReply<StatusView>?
 
     init(_ playground: Playground, timeout: Double) {
@@ -39,7 +39,7 @@ struct PlaygroundReport {
 
     var isStopped: Bool { daemons.allSatisfy { $0.state == "stopped" } }
 
-    /// One line that says how things stand.
+    /// Summarizes the cluster's health and the daemons that do not run, in one line.
     func verdictLine(_ palette: Palette) -> String {
         if isStopped { return "stopped: no daemon runs" }
         let missing = missing.map { "\($0.plan.name) \($0.state)" }

@@ -8,7 +8,7 @@ import KVBase
 import SecurityCore
 import SecurityFiles
 
-/// How the daemons of a playground know each other. Raw values are in its state.
+/// The authentication mode of a playground. The raw values are stored in its state file.
 enum PlaygroundSecurity: String, Codable {
     /// Daemons use mTLS but also accept unauthenticated peers.
     case accept
@@ -23,21 +23,21 @@ enum PlaygroundSecurity: String, Codable {
     }
 }
 
-/// Signs certificates. Requires only read access to the controllers' directories.
+/// Issues a playground's certificates. It needs only read access to the controllers' directories.
 struct PlaygroundCA {
     private let rootSecret: Bytes
     private let state: SecurityState
     private let signer: Signer
     private let now = UInt64(Date().timeIntervalSince1970 * 1_000)
 
-    /// The person at this machine.
+    /// The identity of the playground's owner.
     static let admin = Identity(.user, "admin")
     private static let day: Int64 = 86_400
     private static let hosts = ["localhost", "127.0.0.1", "::1"]
 
     private typealias Known = (seal: Bytes, state: SecurityState, signer: Signer)
 
-    /// `copy`: a directory of kvctl's own, for the seal.
+    /// `copy` is the directory in which kvctl keeps its own copy of the CA root secret.
     init(
         of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
     ) throws(Failure) {
@@ -63,8 +63,8 @@ struct PlaygroundCA {
         if kept != rootSecret { Self.keep(rootSecret, in: copy) }
     }
 
-    /// The newest security state of any controller. If all have lost their directories, that of the other daemons which
-    /// matches one of `secrets`. Nil if no daemon has one.
+    /// Returns the newest security state of any controller or, if all were wiped, that of another
+    /// daemon which matches one of `secrets`. Returns nil if no daemon has one.
     private static func find(_ daemons: [DaemonPlan], _ secrets: [Bytes]) throws(Failure) -> Known?
     {
         if let known = try newest(daemons.filter { $0.kind == .controller }, nil) { return known }
@@ -109,14 +109,15 @@ struct PlaygroundCA {
         try failing(library: SecurityDirectory(paths).read().content)
     }
 
-    /// Without it the playground goes on until all controllers lose their directories.
+    /// Saves a copy of the CA root secret. Errors are ignored: it matters only if all controllers
+    /// are wiped.
     private static func keep(_ rootSecret: Bytes, in copy: String) {
         var content = SecurityDirectory.Content()
         content.rootSecret = rootSecret
         try? SecurityDirectory([copy]).write(content, [.seal])
     }
 
-    /// Gives a daemon what it proves itself with, unless it has that.
+    /// Issues a key and certificate to a daemon that has none yet.
     func admit(_ daemon: DaemonPlan) throws(Failure) {
         let kind: Identity.Kind
         switch daemon.kind {
@@ -139,8 +140,8 @@ struct PlaygroundCA {
         try failing(library: directory.write(content, Set(SecurityDirectory.File.allCases)))
     }
 
-    /// Gives the person at this machine a certificate, for kvctl and clients of the Redis protocol; another one when another
-    /// authority signs.
+    /// Issues the owner's certificate for kvctl and Redis clients, unless one from the current CA
+    /// exists.
     func admitPerson(in path: String) throws(Failure) {
         let known = try Self.content([path])
         guard

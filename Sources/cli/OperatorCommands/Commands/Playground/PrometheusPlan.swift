@@ -4,21 +4,19 @@ import BuildInfo
 import Glibc
 import OperatorClient
 
-/// How a playground's Prometheus is started. It stays with the directory until `up` is told
-/// `--with-prometheus` again.
+/// How a playground's Prometheus is started. It is kept until `--with-prometheus` is given again.
 struct PrometheusPlan: Codable, Hashable {
-    /// Path of the program.
+    /// The path of the executable.
     var binary: String
-    /// The directory whose `rules` and `alerts` it loads.
+    /// The directory that holds the subdirectories `rules` and `alerts`.
     var rules: String
-    /// The directory of the runbooks that its alerts link to, by way of a controller; nil where there is none.
+    /// The directory of the runbooks that alerts link to through a controller, if it exists.
     var runbooks: String?
 
-    /// Behind the ports of the routers.
+    /// Returns the port of Prometheus, which follows those of the routers.
     static func port(base: Int) -> Int { base + 2 * PlaygroundPlan.routersMax }
 
-    /// The installed program, with the rules in `directory`, or else with those that came with the
-    /// programs in `binaries`.
+    /// Finds Prometheus on the PATH, and its rules in `directory` or else near `binaries`.
     static func found(rulesIn directory: String?, binaries: String) throws(Failure) -> Self {
         guard let binary = program() else {
             throw Failure(
@@ -50,8 +48,7 @@ struct PrometheusPlan: Codable, Hashable {
             .first { access($0, X_OK) == 0 }
     }
 
-    /// The configuration that scrapes what these controllers name. Each one's `instance` is its name, as `kvctl`
-    /// calls it.
+    /// Returns a `prometheus.yml` that discovers its targets through `controllers`.
     func configuration(asking controllers: [DaemonPlan]) -> String {
         let pages = runbooks == nil ? nil : controllers.first?.url
         var lines = [
@@ -78,7 +75,7 @@ struct PrometheusPlan: Codable, Hashable {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    /// `text` as a YAML scalar; JSON strings are such.
+    /// Quotes `text` for YAML, which accepts every JSON string.
     private static func quoted(_ text: String) -> String {
         JSONValue.string(text).encoded(pretty: false)
     }

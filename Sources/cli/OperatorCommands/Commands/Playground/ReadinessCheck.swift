@@ -4,9 +4,9 @@ import AdminAPI
 import KVBase
 import OperatorClient
 
-/// Asks the daemons how far they are.
+/// Checks whether the daemons of a playground are ready to accept writes.
 struct ReadinessCheck {
-    /// What is still missing, and the daemon whose log most likely tells why.
+    /// Why the playground is not ready, and the daemon whose log most likely shows the cause.
     struct Obstacle {
         var reason: String
         var daemon: DaemonPlan
@@ -21,7 +21,7 @@ struct ReadinessCheck {
     /// The IDs of the nodes by name, as the controller reported them during the last check.
     private(set) var nodeIDs: [String: Int] = [:]
 
-    /// Nodes that the cluster has removed, and so refuses; nil where these are waited for like others.
+    /// The removed nodes that the check has skipped. Nil if it waits for removed nodes too.
     private(set) var forgotten: Set<String>?
 
     init(_ playground: Playground, skipsForgotten: Bool = false) {
@@ -110,7 +110,8 @@ struct ReadinessCheck {
         }
     }
 
-    /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.
+    /// Returns whether the cluster is about to finalize a format version, as a new one does by
+    /// itself.
     private func isUpgrading() -> Bool {
         // A controller of the first release knows no levels.
         guard
@@ -125,7 +126,7 @@ struct ReadinessCheck {
         }
     }
 
-    /// Whether a daemon does what it can without the others.
+    /// Returns whether a daemon passes its liveness check, which does not depend on other daemons.
     static func isAlive(_ daemon: DaemonPlan) -> Bool {
         let page =
             switch daemon.kind {

@@ -88,7 +88,7 @@ enum CertificateCommands {
             run: rotate),
     ]
 
-    /// The bare `join-token` also revokes, if it is given a token's number.
+    /// Adds `--revoke` to the former command `join-token`.
     static func addTokenRevocation(to command: inout Command) {
         command.flags.append(.option("revoke", "NUMBER", "revoke an unused token"))
         command.run = { (invocation) throws(Failure) in

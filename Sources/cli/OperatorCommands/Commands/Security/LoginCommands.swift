@@ -64,7 +64,7 @@ enum LoginCommands {
             line: "logged in as \(name) until \(OperationReport.time(until)), context \(label)")
     }
 
-    /// How to authenticate the controller before the password is sent.
+    /// Determines how to authenticate the controller before the password is sent to it.
     private static func trust(
         _ invocation: Invocation, _ directory: String, _ addresses: [String]
     ) throws(Failure) -> ControllerTrust {

@@ -204,7 +204,7 @@ enum SecurityCommands {
 struct UnauthenticatedClient: Codable, Sendable {
     var address: String
     var user: String
-    /// Milliseconds since 1970.
+    /// The time of the client's last request, in Unix milliseconds.
     var lastSeen: Int
     var router: String
 }
@@ -231,7 +231,8 @@ enum SecurityReport {
         return lines
     }
 
-    /// Only the router knows why, and tells its log. Nodes and controllers have their data directories.
+    /// Returns advice for routers without a certificate. Unlike other daemons, a router may have no
+    /// directory to store one, and only its log says so.
     static func missingDirectoryHint(_ status: SecurityView) -> [String] {
         let names = status.obstacles.filter {
             $0.kind == "router" && LegacyText.isMissingCertificate($0.reason)
@@ -250,7 +251,7 @@ enum SecurityReport {
         ]
     }
 
-    /// Who would be cut off.
+    /// Lists the daemons and clients that requiring authentication would cut off.
     static func cutOff(
         _ plan: SecurityView, _ clients: [UnauthenticatedClient], silent: [String],
         _ palette: Palette

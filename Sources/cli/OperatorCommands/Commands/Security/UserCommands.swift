@@ -75,7 +75,7 @@ enum UserCommands {
             examples: ["user remove anna --yes --dir /tmp/rk"], run: removeUser),
     ]
 
-    /// Pairs of a pattern and rights, of `--allow` and `--deny`.
+    /// Converts `--allow` and `--deny` to pairs of a pattern and its permissions.
     private static func rules(_ invocation: Invocation) throws(Failure) -> [[String]] {
         var rules: [[String]] = []
         for text in invocation.strings("allow") {

@@ -59,7 +59,7 @@ enum UpgradeCommands {
         }
     }
 
-    /// An upgrade may bring several format versions, which are finalized in turn.
+    /// Finalizes, one after the other, every format version that all daemons support.
     private static func finishUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let names = invocation.list("without")
@@ -90,7 +90,7 @@ enum UpgradeCommands {
         }
     }
 
-    /// Asks again while the controller takes a step of its own.
+    /// Sends the request, and retries for 5 s while the controller is busy with an upgrade step.
     private static func finish(_ cluster: Cluster, _ request: API.FinishUpgrade) throws(Failure) {
         let deadline = Deadline(seconds: 5)
         while true {
@@ -125,7 +125,7 @@ enum UpgradeCommands {
         return .ok
     }
 
-    /// Asks until `isDone`. Disks take a moment to be marked.
+    /// Polls the upgrade status until `isDone` holds, since all disks must record the new version.
     private static func wait(
         _ cluster: Cluster, _ problem: String, until isDone: (UpgradeView) -> Bool
     ) throws(Failure) -> APIReply<UpgradeView> {
@@ -180,8 +180,8 @@ enum UpgradeReport {
         return lines
     }
 
-    /// The daemon to upgrade next: they are listed in that order, but the active controller is the
-    /// last of its kind.
+    /// Returns the daemon to upgrade next: the first outdated one, but the active controller only
+    /// after the other controllers.
     private static func next(_ daemons: [UpgradeView.Daemon], _ level: UInt8) -> UpgradeView.Daemon?
     {
         let old = daemons.filter { $0.highest.value ?? level < level }

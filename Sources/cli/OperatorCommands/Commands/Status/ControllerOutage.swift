@@ -5,10 +5,11 @@ import OperatorClient
 import Threads
 
 enum ControllerOutage {
-    /// The request itself has already used up its timeout.
+    /// The timeout of a probe. It is short, because the failed request has already used up its own.
     private static let probeSeconds = 1.0
 
-    /// Asks all controllers at once. Nil if `failure` has another cause, or one of them is active after all.
+    /// Probes all controllers and reports that none is active. Returns nil if `failure` has another
+    /// cause, or if one of them is active after all.
     static func diagnose(_ failure: Failure, in cluster: Cluster) -> DoctorView? {
         guard failure.isTransient else { return nil }
         var names = cluster.controllerNames

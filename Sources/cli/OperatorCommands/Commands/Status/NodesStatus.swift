@@ -5,15 +5,14 @@ import KVBase
 import OperatorClient
 import ShardCore
 
-/// A status made of the nodes' own records. It has the shape of a controller's answer, without what
-/// only a controller knows.
+/// Builds a `status` response from the nodes' own records, for use without a controller.
 struct NodesStatus {
     private let census: NodeCensus
     private let verdict: String
-    /// Why no controller was asked.
+    /// Why the status does not come from a controller.
     private let reason: String
 
-    /// Nil when no node has answered.
+    /// Returns nil if no node has responded.
     init?(_ census: NodeCensus, _ verdict: String, reason: String) {
         guard !census.inventories.isEmpty else { return nil }
         (self.census, self.verdict, self.reason) = (census, verdict, reason)
@@ -70,8 +69,8 @@ struct NodesStatus {
         count.map { .count($0) } ?? .null
     }
 
-    /// Every group of which a replica answered, as its leader has it, or else the replica that has
-    /// applied most.
+    /// The groups of all replicas that responded, each as its leader or its most advanced replica
+    /// sees it.
     private var groups: [JSONValue] {
         let replicas = census.inventories.flatMap { inventory in
             inventory.replicas.map { (node: inventory.node, holding: $0) }
@@ -103,7 +102,8 @@ struct NodesStatus {
             ]
         }
     }
-    /// Its replicas know nothing of each other, so there may be more than those that answer.
+    /// Describes a group of quorum tables. Its replicas do not know each other, so some may be
+    /// missing.
     private static func leaderless(
         _ group: GroupID, _ members: [(node: Node, holding: ReplicaInventory)]
     ) -> JSONValue {

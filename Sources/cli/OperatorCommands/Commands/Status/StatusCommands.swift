@@ -69,7 +69,7 @@ enum StatusCommands {
         return status.knownVerdict == .healthy ? .ok : .unhealthy
     }
 
-    /// The controller's answer; while none acts, what the nodes say.
+    /// Returns the active controller's status or, if there is none, one gathered from the nodes.
     private static func fetchStatus(_ invocation: Invocation) throws(Failure) -> APIReply<
         StatusView
     > {
@@ -93,7 +93,7 @@ enum StatusCommands {
         }
     }
 
-    /// Nil unless nodes are named, and no controller is.
+    /// Gathers the status from the nodes if only nodes were specified. Returns nil otherwise.
     private static func statusFromNodesOnly(_ invocation: Invocation) throws(Failure) -> APIReply<
         StatusView
     >? {

@@ -10,7 +10,7 @@ struct StatusReport {
 
     init(_ status: StatusView) { self.status = status }
 
-    /// `degraded: group 2 has no leader; node-3 is down`.
+    /// Returns the first line of `status`, such as `degraded: group 2 has no leader`.
     func verdictLine(_ palette: Palette) -> String {
         // Says more than "unknown": the nodes were asked, and they have no controller.
         let health = status.knownVerdict == .uncontrolled ? nil : status.health
@@ -28,10 +28,10 @@ struct StatusReport {
                 ? ", with reduced redundancy" : "")
     }
 
-    /// A failed rack causes thousands of findings.
+    /// The most findings in the first line, since a failed rack causes thousands.
     private static let factsMax = 12
 
-    /// The reasons for the state.
+    /// The reasons for the cluster's state, or `summary` if there are no findings.
     var facts: String {
         var facts = status.findings
         if status.health != HealthState.healthy.name, let reason = status.summary,
@@ -45,7 +45,7 @@ struct StatusReport {
                 ? "; and \(facts.count - Self.factsMax) more: kvctl doctor" : "")
     }
 
-    /// `4 nodes (1 spare), 2 groups, 3 tables`.
+    /// The size of the cluster, such as `4 nodes (1 spare), 2 groups, 3 tables`.
     var summary: String {
         let nodes = status.nodes
         let spares = nodes.count { $0.state == "spare" && $0.weight > 0 }
@@ -198,12 +198,12 @@ struct StatusReport {
         }
     }
 
-    /// Empty for the default, `majority`.
+    /// Describes the table's `acks` option, unless it has the default value.
     private static func acks(of table: TableView) -> String {
         table.acks.isEmpty || table.acks == "majority" ? "" : ", acks \(table.acks)"
     }
 
-    /// Empty unless it is a quorum table.
+    /// Describes the options of a quorum table. The text is empty for other tables.
     private static func terms(of table: TableView) -> String {
         guard let terms = table.quorum else { return "" }
         return ", write \(terms.write), read \(terms.read)"
@@ -212,7 +212,7 @@ struct StatusReport {
             + (terms.weak ? ", weak" : "")
     }
 
-    /// One disk of each file system: directories that share one share what is free of it.
+    /// Returns one disk for each file system, so that shared free space is counted once.
     private static func fileSystems(of disks: [DiskView]) -> [DiskView] {
         var seen: Set<UInt64> = []
         return disks.filter { disk in
@@ -220,8 +220,8 @@ struct StatusReport {
         }
     }
 
-    /// The sum of a field over disks; nil if there are none. Some network file systems say that
-    /// they have all the bytes that a number can count.
+    /// Sums a field over disks, or returns nil if there are none. It saturates, because some
+    /// network file systems report the largest possible size.
     private static func sum(_ field: (DiskView) -> UInt64, _ disks: [DiskView]) -> Int? {
         let values = disks.compactMap { Int(exactly: field($0)) }
         guard !values.isEmpty else { return nil }

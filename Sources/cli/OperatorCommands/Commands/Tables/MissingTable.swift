@@ -9,10 +9,10 @@ import ShardCore
 /// A name that refers to neither a table nor a hash.
 struct MissingTable {
     private let name: String
-    /// The end of a sentence, or empty.
+    /// Advice to append to the message, such as a spelling suggestion. It may be empty.
     private let advice: String
 
-    /// Nil if records can be stored under the name.
+    /// Returns nil if `name` refers to a table or hash.
     init?(_ name: String, at router: RouterConnection, deadline: Deadline) throws(Failure) {
         func query(_ words: String...) throws(Failure) -> RESPReply {
             try failing(router.call(words.map { Bytes($0.utf8) }, deadline: deadline))
@@ -35,14 +35,14 @@ struct MissingTable {
         advice = Suggestion.text(for: name, in: tables)
     }
 
-    /// For a command that found no record. Nil also if the router does not say, since the command's
-    /// result stands.
+    /// Returns a message if the table does not exist. Errors are ignored, since this only adds
+    /// advice.
     static func report(_ name: String, at router: RouterConnection, deadline: Deadline) -> String? {
         (try? MissingTable(name, at: router, deadline: deadline)).map {
             "there is no table '\($0.name)'\($0.advice)"
         }
     }
 
-    /// For a write that succeeded afterwards.
+    /// The message for a write that has created the missing table.
     var creation: String { "there was no table '\(name)', so it was created\(advice)" }
 }

@@ -6,7 +6,7 @@ import KVBase
 import OperatorClient
 import ShardCore
 
-/// Retries a command that found no table, if the name belongs to a hash with pages.
+/// Retries a command that found no table, if the name belongs to a large (paged) hash.
 enum PagedHashFallback {
     /// Runs `forTable`, and `forHash` instead of failing if `name` is not a table but a hash with pages.
     static func onTable(
@@ -22,7 +22,7 @@ enum PagedHashFallback {
         return try forHash()
     }
 
-    /// For a report, which shows the table that stores a hash with pages.
+    /// Runs `show` for the table `name` or, if that is a paged hash, for the table that stores it.
     static func report(
         on name: String?, _ invocation: Invocation, _ show: (String?) throws(Failure) -> ExitCode
     ) throws(Failure) -> ExitCode {

@@ -90,7 +90,7 @@ enum RecordCommands {
         return .ok
     }
 
-    /// Concurrent values of one key.
+    /// Prints the concurrent values of one key in a table that keeps conflicts.
     private static func show(
         _ replies: [RESPReply], of key: String, context: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
@@ -146,7 +146,7 @@ enum RecordCommands {
         return invocation.output.print(json, line: text)
     }
 
-    /// The arguments of a write that the flags ask for.
+    /// Returns the Redis arguments for `--if` and `--replaces`.
     private static func conditions(_ invocation: Invocation) throws(Failure) -> [Bytes] {
         var command: [Bytes] = []
         if let condition = invocation.string("if") {
@@ -200,7 +200,7 @@ enum RecordCommands {
         Failure(.failure, "unexpected response from the router: \(reply)")
     }
 
-    /// A record as JSON; the key with \xNN for what is not printable ASCII.
+    /// Returns a record as JSON. Bytes of the key outside printable ASCII become `\xNN`.
     private static func record(key: Bytes, value: Bytes, sequencer: String) -> JSONValue {
         var record = fields(of: value)
         record["key"] = .string(PrintedKey.escaped(key))
@@ -208,7 +208,7 @@ enum RecordCommands {
         return .object(record)
     }
 
-    /// The exact bytes in base64 where the value is not UTF-8.
+    /// Returns the JSON fields for a value: its text, or Base64 if it is not UTF-8.
     private static func fields(of value: Bytes) -> [String: JSONValue] {
         if let text = String(validating: value, as: UTF8.self) { return ["value": .string(text)] }
         return ["value": .null, "valueBase64": .string(Data(value).base64EncodedString())]
@@ -233,12 +233,12 @@ private struct RecordConnection {
         try TableDescription(of: Bytes(name.utf8), at: router, deadline: cluster.deadline)?.id
     }
 
-    /// Must be the last request, because its reply may remain unread.
+    /// Returns a message if the table is missing. Call it last, since a reply may remain unread.
     func missing(_ name: String) -> String? {
         MissingTable.report(name, at: router, deadline: checkDeadline)
     }
 
-    /// A check that fails, as for a user who may only write, does not prevent the write.
+    /// Checks whether the table is missing. A failed check does not prevent the write.
     mutating func checkBeforeWriting(to name: String) throws(Failure) -> MissingTable? {
         do {
             return try MissingTable(name, at: router, deadline: checkDeadline)
@@ -249,11 +249,11 @@ private struct RecordConnection {
         }
     }
 
-    /// Short, since the checks only add advice.
+    /// The deadline for checking whether a table exists. It is short, since that only adds advice.
     private var checkDeadline: Deadline { Deadline(seconds: min(cluster.timeout, 2)) }
 }
 
-/// Prints records as they come: a page may be followed by many more.
+/// Prints records as they arrive, so that a long listing needs little memory.
 private struct RecordPrinter {
     let isJSON: Bool
     private(set) var count = 0

@@ -71,12 +71,12 @@ enum VerifyCommands {
 }
 
 extension OperationView {
-    /// It did all its work, and failed only because of what it found. The table of such a restore is there.
+    /// Whether the operation completed its work, and failed only because it found damaged data.
     var hasFoundDefects: Bool { knownStep == .failed && findings != nil }
 }
 
 enum DataFindingsReport {
-    /// Each defect, and what to do about it.
+    /// Formats each defect with its remedy.
     static func lines(_ findings: DataFindingsView) -> [String] {
         var lines: [String] = []
         for shard in findings.divergentShards {

@@ -49,7 +49,7 @@ enum ToolCommands {
         }
     }
 
-    /// What each daemon of the cluster says of itself; nil for one that does not answer.
+    /// Asks each daemon for its version, which is nil if the daemon does not respond.
     private static func daemonVersions(
         _ invocation: Invocation
     ) throws(Failure) -> [(name: String, version: String?)] {

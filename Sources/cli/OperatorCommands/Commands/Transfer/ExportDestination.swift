@@ -5,7 +5,7 @@ import FoundationEssentials
 
 /// Where an export goes. It can be validated before anything is read or written.
 struct ExportDestination {
-    /// Nil for standard output.
+    /// The path that was given, or nil for standard output.
     private let path: String?
     /// The regular file that the export creates or replaces; nil for a pipe or a device.
     let target: String?
@@ -24,7 +24,7 @@ struct ExportDestination {
         }
     }
 
-    /// `kept`: the number of bytes that remain from an interrupted export.
+    /// Opens the output, and keeps the first `kept` bytes of an interrupted export.
     func open(keeping kept: Int = 0) throws(Failure) -> OutputFile {
         try OutputFile(path, packer: kind.packing?.packer, keeping: kept)
     }

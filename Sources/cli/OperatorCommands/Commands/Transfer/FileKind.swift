@@ -16,9 +16,9 @@ struct FileKind {
         }
     }
 
-    /// Nil when the name does not tell.
+    /// The format that the file extension implies, if any.
     let format: RecordFormat?
-    /// Nil: none.
+    /// The compression that the file extension implies, if any.
     let packing: Packing?
 
     /// For example, `stocks.csv.gz` means CSV and gzip.

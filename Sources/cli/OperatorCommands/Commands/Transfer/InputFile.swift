@@ -7,11 +7,11 @@ import KVBase
 final class InputFile {
     private static let pieceBytes = 256 << 10
 
-    /// For messages.
+    /// The path, or `standard input`, for messages.
     let name: String
-    /// Bytes from where it begins; nil for what can be read only once.
+    /// The number of bytes to read, or nil for a pipe, which can be read only once.
     let size: Int?
-    /// Bytes read from it, as they stand there.
+    /// The number of bytes read so far, before decompression.
     private(set) var bytesRead = 0
 
     private let descriptor: Int32
@@ -21,10 +21,10 @@ final class InputFile {
     /// The last piece read from the file, which is decompressed up to `offset`.
     private var piece: Bytes = []
     private var offset = 0
-    /// Nil where the file is not compressed.
+    /// The decompressor, or nil if the file is not compressed.
     private var unpacker: (any Unpacker)?
 
-    /// `-`: standard input.
+    /// Opens `path`, or standard input for `-`.
     init(_ path: String) throws(Failure) {
         name = path == "-" ? "standard input" : path
         descriptor = path == "-" ? 0 : open(path, O_RDONLY | O_CLOEXEC)
@@ -37,7 +37,7 @@ final class InputFile {
 
     deinit { if descriptor > 0 { close(descriptor) } }
 
-    /// Begins again. Precondition: `size` is known.
+    /// Returns to the start of the input, which must not be a pipe.
     func rewind() {
         lseek(descriptor, start, SEEK_SET)
         hasBegun = false
@@ -45,7 +45,7 @@ final class InputFile {
         (piece, offset) = ([], 0)
     }
 
-    /// What comes next, unpacked; nil at the end.
+    /// Returns the next piece of decompressed input, or nil at the end.
     func read() throws(Failure) -> Bytes? {
         if !hasBegun { try begin() }
         guard let unpacker else {
@@ -73,7 +73,7 @@ final class InputFile {
         }
     }
 
-    /// Finds out by its first bytes whether the file is compressed, whatever its name.
+    /// Detects compression from the first bytes of the file, whatever its name.
     private func begin() throws(Failure) {
         hasBegun = true
         while piece.count < 4, let next = try nextPiece() { piece += next }
@@ -100,7 +100,7 @@ final class InputFile {
         }
     }
 
-    /// A pipe may stay empty indefinitely, and Ctrl-C must work meanwhile.
+    /// Waits until a pipe has data. It may stay empty indefinitely, so this also checks for Ctrl-C.
     private func waitForInput() throws(Failure) {
         var entry = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
         while poll(&entry, 1, 200) == 0 {

@@ -5,29 +5,29 @@ import Glibc
 import KVBase
 
 final class OutputFile {
-    /// Where the file grows.
+    /// Returns the temporary path to which an export is written until it is complete.
     static func partial(of target: String) -> String { target + ".partial" }
 
-    /// The file that is to be replaced or made: of a link what it leads to. Nil for a pipe or device, which is
-    /// written where it stands.
+    /// Returns the regular file to create or replace, following links. Nil for a pipe or device.
     static func target(of path: String) -> String? {
         var status = stat()
         guard stat(path, &status) == 0 else { return path }
         return status.st_mode & S_IFMT == S_IFREG ? LocalFiles.realPath(path) : nil
     }
 
-    /// Bytes in the file, those of an earlier run included.
+    /// The size of the output so far, including what an earlier run wrote.
     private(set) var bytes: Int
 
     private let name: String
-    /// Nil for what is written where it stands.
+    /// The final path, or nil for a pipe or device, which is written directly.
     private let target: String?
     private let descriptor: Int32
     private let packer: (any Packer)?
-    /// Something is missing in it, or it has more than `bytes`.
+    /// Whether a write has failed, so that the file's size may differ from `bytes`.
     private var hasFailed = false
 
-    /// Nil for `path`: standard output. `kept`: so many bytes of an earlier run stay.
+    /// Opens `path`, or standard output for nil, and keeps the first `kept` bytes of an earlier
+    /// run.
     init(_ path: String?, packer: (any Packer)?, keeping kept: Int) throws(Failure) {
         self.packer = packer
         bytes = kept
@@ -68,7 +68,7 @@ final class OutputFile {
 
     deinit { if descriptor > 1 { close(descriptor) } }
 
-    /// Returns false if the reader has closed the pipe.
+    /// Compresses and writes `plain`. Returns false if the reader has closed the pipe.
     func write(_ plain: Bytes) throws(Failure) -> Bool {
         guard let packer else { return try put(plain) }
         var packed: Bytes = []
@@ -76,7 +76,7 @@ final class OutputFile {
         return try put(packed)
     }
 
-    /// Has everything on the disk, so that another run can go on from `bytes`.
+    /// Flushes everything to disk, so that another run can resume from `bytes`.
     func settle() throws(Failure) {
         guard !hasFailed else { throw Failure(.failure, "\(name) is incomplete") }
         try endPacking()
@@ -84,7 +84,7 @@ final class OutputFile {
         guard fdatasync(descriptor) == 0 else { throw Self.failure(name) }
     }
 
-    /// Ends the file, and gives it its name.
+    /// Flushes the file and renames it to its final path.
     func finish() throws(Failure) {
         try settle()
         guard let target else { return }
@@ -96,7 +96,7 @@ final class OutputFile {
         close(directory)
     }
 
-    /// Removes what there is of a file that will not be whole.
+    /// Deletes the temporary file of an export that cannot be completed.
     func discard() {
         if let target { unlink(Self.partial(of: target)) }
     }

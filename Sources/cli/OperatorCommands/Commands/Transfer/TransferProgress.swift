@@ -19,7 +19,8 @@ struct TransferProgress {
         self.isShown = isShown
     }
 
-    /// Call it often: it throws after Ctrl-C. `bytes` counts this run, and `part` is the fraction done, if known.
+    /// Updates the progress line, and throws after Ctrl-C. `bytes` counts this run, and `part` is
+    /// the fraction done, if known.
     mutating func show(records: Int, bytes: Int, part: Double?) throws(Failure) {
         guard !signals.waitForStop(milliseconds: 0) else {
             end()

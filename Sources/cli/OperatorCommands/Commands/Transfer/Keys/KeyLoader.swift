@@ -5,13 +5,13 @@ import RESP
 import RecordFiles
 import ShardCore
 
-/// Batches keys into transactions. A hash that needs several steps has `KeyWrites.marker` until the last one, and
-/// any other large collection is a `StagedCollection`.
+/// Writes keys to the cluster, batched into transactions. A hash that needs several steps has the
+/// field `KeyWrites.marker` until the last one. Other large collections use `StagedCollection`.
 final class KeyLoader {
     struct Counts {
         var created = 0
         var replaced = 0
-        /// Existing keys that were left unchanged.
+        /// The number of existing keys that were left unchanged.
         var kept = 0
         var keptNames = KeyFindings()
         var expired = 0
@@ -44,11 +44,11 @@ final class KeyLoader {
     private static let batchBytesMax = 1 << 20
     private static let batchElementsMax = 2 * CollectionWrites.chunkElementsMax
     private static let attemptsMax = 10
-    /// The controller's limit for conversions of hashes.
+    /// The number of tables from which the controller no longer converts hashes to tables.
     private static let tablesMax = Limits.tablesMax / 2
 
     private(set) var counts = Counts()
-    /// The hash that is partly written.
+    /// The key of a hash that is only partly written, if there is one.
     private(set) var unfinished: Bytes?
 
     private let connection: KeyspaceConnection
@@ -56,15 +56,16 @@ final class KeyLoader {
     private let replaces: Bool
     private let isDryRun: Bool
     private let isSharded: Bool
-    /// Unix milliseconds. A key that expires later than this but before it is written is deleted by that write.
+    /// The router's clock after the last batch, in Unix milliseconds. A key that expires between
+    /// then and its write is deleted by that write.
     private var now: UInt64
     private var batch: [Write] = []
     private var batchKeys: Set<Bytes> = []
     private var (batchCommands, batchBytes, batchElements) = (0, 0, 0)
-    /// For the key that the next entry continues.
+    /// The action for a key with several parts, until its last part has been added.
     private var openAction: Action?
     private var staged: StagedCollection?
-    /// The tables that the caller can see, and those that this run adds.
+    /// The number of tables that the caller can see, plus those that this run adds.
     private var tableCount: Int?
 
     init(
@@ -211,7 +212,7 @@ final class KeyLoader {
         }
     }
 
-    /// Refuses before the live key is deleted, and in a dry run.
+    /// Throws if `key` would exceed the table limit. It runs before the live key is deleted.
     private func reserveTable(for key: Bytes) throws(Failure) {
         if tableCount == nil {
             let names = try connection.run([redis("KV.TABLES")], on: key)[0].elements ?? []
@@ -284,7 +285,7 @@ final class KeyLoader {
         }
     }
 
-    /// Does what remains after the batch's transaction.
+    /// Writes what the batch's transaction left out of one key, and counts the key.
     private func complete(_ write: Write, _ action: Action) throws(Failure) {
         let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
         if write.isStaged { return try stage(write, action) }
@@ -371,7 +372,7 @@ final class KeyLoader {
         try connection.run([redis("HDEL") + [key, KeyWrites.marker]], on: key)
     }
 
-    /// Commands address a table by name, and a drop or swap gives that to another one.
+    /// Throws if the marker is gone, as when a drop or swap has given the name to another table.
     private func checkMarker(of key: Bytes) throws(Failure) {
         let found = try connection.run([redis("HEXISTS") + [key, KeyWrites.marker]], on: key)
         guard found == [.integer(1)] else {

@@ -31,7 +31,7 @@ extension KeyServer {
     /// The server's clock, in Unix milliseconds.
     func time() throws(Failure) -> UInt64 { try replies(to: [redis("TIME")])[0].time() }
 
-    /// As TYPE reports them, so never `.table`.
+    /// Returns the result of TYPE for each key. That reports a table as a hash, never as `.table`.
     func types(of keys: [Bytes]) throws(Failure) -> [KeyKind] {
         let command = redis("TYPE")
         return try zip(keys, try replies(to: keys.map { command + [$0] })).map {
@@ -51,7 +51,7 @@ extension RESPReply {
 
     var isUnknownCommand: Bool { isError(beginning: "ERR unknown command") }
 
-    /// For the errors of Redis's own protocol, whose wording is their only code.
+    /// Returns whether this is an error with that prefix. Redis errors have no other code.
     func isError(beginning prefix: String) -> Bool {
         if case .error(let line) = self { line.hasPrefix(prefix) } else { false }
     }
@@ -94,6 +94,6 @@ extension Failure {
         self.init(.failure, "unexpected response to \(command)")
     }
 
-    /// A key as messages and reports show it.
+    /// Escapes and shortens a key for a message.
     static func shown(_ key: Bytes) -> String { TextTable.shortened(PrintedKey.escaped(key)) }
 }

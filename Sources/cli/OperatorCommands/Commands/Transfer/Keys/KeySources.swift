@@ -14,7 +14,7 @@ enum KeyItem {
     case foreign(key: Bytes, type: String)
     /// The stream whose entries follow has consumer groups, which they do not include.
     case consumerGroups(key: Bytes)
-    /// The key of the previous entry, which promised more, is left out after all. Only in a dry run.
+    /// The partly emitted key is left out after all. This occurs only in a dry run.
     case withdrawn
 }
 
@@ -34,7 +34,7 @@ final class FileKeys: KeySource {
         self.pattern = pattern
     }
 
-    /// A pipe can be read only once.
+    /// Whether the input is a pipe, which can be read only once.
     var isPipe: Bool { file.size == nil }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {

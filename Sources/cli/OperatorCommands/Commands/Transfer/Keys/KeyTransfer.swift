@@ -25,7 +25,7 @@ struct KeyTransfer {
         self.invocation = invocation
     }
 
-    /// `isNamed`: a regular file, so standard output is free for the summary.
+    /// Writes all keys to `file`. With `isNamed` it is a regular file, so a summary can be printed.
     func export(to file: OutputFile, isNamed: Bool) throws(Failure) -> ExitCode {
         var buffer: Bytes = []
         var isReaderGone = false
@@ -74,7 +74,8 @@ struct KeyTransfer {
         return .unhealthy
     }
 
-    /// `checksFirst`: a dry run precedes the writes. `moment`: the recovery point, if the source has one.
+    /// Writes all keys to the cluster, after a dry run if `checksFirst` is set. `recoveryPoint`
+    /// returns that of the source, if it is a backup.
     func load(checksFirst: Bool, moment: () -> String?) throws(Failure) -> ExitCode {
         let connection = try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase())
         func run(isDryRun: Bool) throws(Failure) -> (Pass, KeyLoader.Counts) {

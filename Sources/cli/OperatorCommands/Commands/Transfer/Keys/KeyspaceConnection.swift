@@ -18,8 +18,8 @@ final class KeyspaceConnection: KeyServer {
     private let cluster: Cluster
     private let session: RouterSession
     private let signals = SignalWatch()
-    /// Between the steps of a transaction. A refusal discards its watches, so each step must wait out the quota debt
-    /// of the previous one.
+    /// The pause between the steps of a transaction. A quota refusal discards the watches, so each
+    /// step must wait until the quota has recovered from the previous one.
     private var quotaPauseMilliseconds = 0
     private var knownCommands: Set<String>?
 
@@ -98,7 +98,7 @@ final class KeyspaceConnection: KeyServer {
         return outcome
     }
 
-    /// False after Ctrl-C.
+    /// Waits for the quota to recover. Returns false after Ctrl-C.
     private func pause() -> Bool { !signals.waitForStop(milliseconds: quotaPauseMilliseconds) }
 
     private static func refusal(in replies: [RESPReply]) -> Commit? {
@@ -117,7 +117,7 @@ final class KeyspaceConnection: KeyServer {
 
     // MARK: Queries
 
-    /// In lowercase, with subcommands as `client|list`.
+    /// Returns the routers' commands in lowercase, with subcommands as `client|list`.
     func commandNames() throws(Failure) -> Set<String> {
         if let knownCommands { return knownCommands }
         guard let names = try replies(to: [redis("COMMAND", "LIST")])[0].elements else {
@@ -128,19 +128,20 @@ final class KeyspaceConnection: KeyServer {
         return known
     }
 
-    /// Routers of earlier releases have only strings and hashes.
+    /// Returns whether the routers support `type`. Earlier releases have only strings and hashes.
     func supports(_ type: KeyType) throws(Failure) -> Bool {
         if type == .string || type == .hash { return true }
         return try commandNames().contains(CollectionWrites.commandName(for: type))
     }
 
-    /// Hashes beyond one record came with the other collections.
+    /// Returns whether a hash may exceed one record, which the release that added lists allows.
     func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
 
     /// Whether the cluster has format version 7, from which routers list XINFO.
     func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
 
-    /// The limit of pages that a field of `hash` exceeds, as a noun phrase; nil if the hash may be stored otherwise.
+    /// Describes the size limit that a field of `hash` exceeds. Returns nil if the cluster can
+    /// store it.
     func pageLimit(exceededBy hash: KeyEntry.Content) throws(Failure) -> String? {
         guard ElementLimits.excess(in: hash, allowsLargeFields: false) != nil else { return nil }
         let allowsLargeFields = try hasLargeFields()
@@ -178,7 +179,7 @@ final class KeyspaceConnection: KeyServer {
         return kinds
     }
 
-    /// Nil if there is no such table.
+    /// Describes a table, or returns nil if it does not exist.
     func describe(table: Bytes) throws(Failure) -> TableDescription? {
         let reply = try replies(to: [redis("KV.DESCRIBE") + [table]])[0]
         if case .error(let message) = reply {
@@ -189,7 +190,7 @@ final class KeyspaceConnection: KeyServer {
         return description.isPagedHash ? nil : description
     }
 
-    /// A page of fields, without their TTLs. The cursor is nil before the first page and after the last.
+    /// Returns a page of records without TTLs. `cursor` is nil before the first and after the last.
     func list(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
         let command = RecordPage.command(table: table, limit: 1_000, cursor: cursor)
         guard let page = RecordPage(try run([command], on: table)[0]) else {

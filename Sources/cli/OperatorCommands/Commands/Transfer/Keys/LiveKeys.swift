@@ -4,12 +4,13 @@ import KVBase
 import RESP
 import RecordFiles
 
-/// Not a snapshot: it returns every key that exists throughout, as SCAN does. Redis may return a key twice.
+/// Reads live keys. Like SCAN, it is no snapshot: it returns every key that exists throughout, and
+/// from Redis perhaps twice.
 final class LiveKeys: KeySource {
-    /// What a pipeline has read of a key.
+    /// The first page and the TTLs of a key, which one pipeline reads for many keys.
     private struct Beginning {
         var cursor: ValueCursor
-        /// Nil if the first page was too large.
+        /// The first page of the value, or nil if it was too large for a reply.
         var page: KeyEntry.Content?
         var expires: UInt64?
         var history: StreamHistory?
@@ -18,16 +19,16 @@ final class LiveKeys: KeySource {
 
     /// Keys per pipeline. Their values must fit a router's output buffer.
     private static let batchKeys = 64
-    /// For a key that changes while it is read.
+    /// The most attempts to read a key that keeps changing.
     private static let attemptsMax = 50
 
-    /// False for Redis before 7.0. Expiry times then come from TTLs, and vary between two reads.
+    /// Whether the server has PEXPIRETIME (Redis 7.0). Times computed from TTLs vary between reads.
     private(set) var hasExpiryTimes = true
-    /// False for Redis before 7.4.
+    /// Whether the server has TTLs for hash fields (Redis 7.4).
     private var hasFieldTTLs = true
 
     private let connection: any KeyServer
-    /// Nil for a Redis server.
+    /// The same as `connection` if that leads to a router, and nil for a Redis server.
     private let router: KeyspaceConnection?
     private let pattern: Bytes
     private let signals = SignalWatch()
@@ -200,7 +201,7 @@ final class LiveKeys: KeySource {
         return true
     }
 
-    /// False if there is no such table.
+    /// Emits all records of a table. Returns false if the table does not exist.
     private func readTable(
         _ key: Bytes, _ emit: (KeyItem) throws(Failure) -> Void
     ) throws(Failure) -> Bool {

@@ -5,7 +5,8 @@ import RESP
 import RecordFiles
 import ShardCore
 
-/// Clients never see a partial collection. Every step can be repeated, since the connection retries it.
+/// Builds a large collection under a temporary key and then renames it, so that clients never see a
+/// part of it. Every step is idempotent, since the connection retries it.
 struct StagedCollection {
     enum Outcome { case written, kept, expired }
 
@@ -28,8 +29,8 @@ struct StagedCollection {
         staging = Self.stagingKey(for: key, isSharded: isSharded)
     }
 
-    /// The same in every run, so that a repeated import replaces what an interrupted one left. It begins with `key`
-    /// if possible, so that the same permissions apply.
+    /// Returns the temporary key. It is deterministic, so a repeated import replaces what an
+    /// interrupted one left. It begins with `key` if possible, so the same permissions apply.
     static func stagingKey(for key: Bytes, isSharded: Bool) -> Bytes {
         func slot(_ key: Bytes) -> UInt16 { key.withUnsafeBytes { HashSlot.of($0) } }
         let (plain, wanted) = (key + CollectionWrites.stagingSuffix, slot(key))
@@ -51,7 +52,7 @@ struct StagedCollection {
         if !ending.isEmpty { try step(ending, adding: 0) }
     }
 
-    /// Gives the collection its key and TTL.
+    /// Renames the temporary key to the real one, with the TTL `expires`.
     func publish(expires: UInt64?, replaces: Bool) throws(Failure) -> Outcome {
         let setTTL = expires.map { redis("PEXPIREAT") + [staging] + redis("\($0)") }
         try connection.run([setTTL ?? redis("PERSIST") + [staging]], on: key)

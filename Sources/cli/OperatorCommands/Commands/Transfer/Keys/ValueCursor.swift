@@ -11,7 +11,7 @@ struct ValueCursor {
     let key: Bytes
     let type: KeyType
     private(set) var isAtEnd = false
-    /// The elements to ask for.
+    /// The number of elements to request for the next page.
     private var count = 250
     /// A scan's cursor, a list index or a stream ID.
     private var position: Bytes
@@ -23,7 +23,7 @@ struct ValueCursor {
         position = Bytes((type == .stream ? "-" : "0").utf8)
     }
 
-    /// Reads the next page.
+    /// The command that reads the next page.
     var command: [Bytes] {
         switch type {
         // One byte more than the limit shows that a string is too long, without fetching up to 512 MiB.
@@ -36,7 +36,7 @@ struct ValueCursor {
         }
     }
 
-    /// Takes the reply to `command`. Nil if that was refused and a smaller page may succeed: routers limit replies.
+    /// Consumes the reply to `command`. Returns nil after an error that a smaller page may avoid.
     mutating func advance(_ reply: RESPReply) throws(Failure) -> KeyEntry.Content? {
         if case .error(let message) = reply {
             guard count > 1, type != .string else { throw Failure(key: key, message) }

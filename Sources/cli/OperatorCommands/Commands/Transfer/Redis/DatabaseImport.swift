@@ -6,7 +6,7 @@ import Quantities
 import RecordFiles
 import ShardCore
 
-/// Each pass returns the lines that report it.
+/// Checks, copies and verifies one Redis database. Each pass returns the lines of its report.
 final class DatabaseImport {
     /// The counts of the dry run, and later those of the writes.
     private(set) var counts = KeyLoader.Counts()
@@ -74,7 +74,8 @@ final class DatabaseImport {
             + verifier.mismatches.lines("mismatch")
     }
 
-    /// Where the passes disagree with each other, or with the source's own `count`. Call it after `verify`.
+    /// Reports keys that disappeared between passes, or that only the source's own `count`
+    /// includes. Call it after `verify`.
     func discrepancies(with count: SourceStatus.KeyCount?) throws(Failure) -> [String] {
         let time = max((try? source.time()) ?? 0, try target.time()) + KeyVerifier.expiryMargin
         let vanished = keys.census.vanishedCount(at: time)

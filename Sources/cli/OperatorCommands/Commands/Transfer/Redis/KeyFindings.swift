@@ -12,12 +12,12 @@ struct KeyFindings {
 
     private static let examplesMax = 5
 
-    /// By code and description.
+    /// The groups of keys, by their code and text.
     private var groups: [[String]: Group] = [:]
 
     var count: Int { groups.values.reduce(0) { $0 + $1.keys } }
 
-    /// `code`: for scripts. `text`: for people.
+    /// Counts `key` under a finding that has `code` for scripts and `text` for people.
     mutating func add(_ key: Bytes, _ code: String, _ text: String) {
         var group = groups[[code, text]] ?? Group()
         group.keys += 1

@@ -7,10 +7,11 @@ final class KeyVerifier {
     private static let batchKeys = 256
     /// Milliseconds by which an expiry time may differ if it was computed from a TTL.
     private static let ttlTolerance: UInt64 = 1_000
-    /// Milliseconds. The second comparison ignores what expires so soon, since that may happen between its two reads.
+    /// The second comparison ignores keys that expire within this many milliseconds, since they may
+    /// expire between its two reads.
     static let expiryMargin: UInt64 = 2_000
 
-    /// Keys that are equal.
+    /// The number of keys whose copy is equal.
     private(set) var verified = 0
     private(set) var mismatches = KeyFindings()
 
@@ -21,7 +22,7 @@ final class KeyVerifier {
     private var builder = KeyDigest.Builder()
     private var batch: [(key: Bytes, digest: KeyDigest)] = []
 
-    /// `originals`: reads `source`.
+    /// `originals` must read its keys from `source`.
     init(_ originals: LiveKeys, of source: RedisSource, _ target: KeyspaceConnection) {
         self.originals = originals
         self.source = source
@@ -29,7 +30,7 @@ final class KeyVerifier {
         copies = LiveKeys(target)
     }
 
-    /// Takes the next entry of the source.
+    /// Adds the next entry of the source, and compares a batch once it is full.
     func add(_ entry: KeyEntry) throws(Failure) {
         guard let digest = builder.add(entry) else { return }
         batch.append((entry.key, digest))
@@ -62,7 +63,7 @@ final class KeyVerifier {
         original.difference(from: copy, tolerance: originals.hasExpiryTimes ? 0 : Self.ttlTolerance)
     }
 
-    /// Without the keys and fields that have expired by `time`.
+    /// Returns the digests of `keys`, without the keys and fields that have expired by `time`.
     private func digests(of keys: [Bytes], in server: LiveKeys, at time: UInt64) throws(Failure)
         -> [Bytes: KeyDigest]
     {

@@ -105,7 +105,7 @@ struct RedisImport {
         throw Failure(.failure, lines.joined(separator: "\n"))
     }
 
-    /// The changes that a comparison of the source's present keys with their copies cannot find.
+    /// Returns the source's changes that comparing its present keys with their copies cannot find.
     private func sourceChanges(since beforeVerification: SourceStatus) throws(Failure) -> [String] {
         var counts = try source.keyCounts() ?? [:]
         let status = try monitor.confirm()

@@ -4,7 +4,8 @@ import KVBase
 import RecordFiles
 import ShardCore
 
-/// The first read is a survey, which decides what to leave out. Later reads fail on any further such key.
+/// Reads the keys of a Redis database that can be copied. The first read decides which keys to
+/// skip, and later reads fail on any further unsupported key.
 final class RedisKeys: KeySource {
     struct Survey {
         /// The number of keys of each type that can be copied.
@@ -21,7 +22,7 @@ final class RedisKeys: KeySource {
     let live: LiveKeys
     private(set) var survey = Survey()
     private(set) var skipped: Set<Bytes> = []
-    /// Includes the skipped keys.
+    /// The keys that each pass has found, including the skipped ones.
     private(set) var census = KeyCensus()
 
     private let target: KeyspaceConnection

@@ -8,7 +8,7 @@ import RESP
 import RecordFiles
 
 final class RedisSource: KeyServer {
-    /// All that is ever sent. None of them changes data.
+    /// The only commands that are sent to the source. None of them changes data.
     private static let commands = Set(
         redis(
             "AUTH", "HELLO", "SELECT", "PING", "INFO", "TIME", "SCAN", "TYPE", "PEXPIRETIME",

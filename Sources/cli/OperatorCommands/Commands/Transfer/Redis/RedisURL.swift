@@ -3,19 +3,19 @@
 import KVBase
 
 struct RedisURL {
-    /// Never quotes the URL, any part of which may be a misplaced password.
+    /// An invalid URL. The message never quotes it, since any part may be a misplaced password.
     struct Problem: Error { var message: String }
 
     let usesTLS: Bool
-    /// `host:port`.
+    /// The server's address, as `host:port`.
     let address: String
-    /// Nil for the default user.
+    /// The user name, or nil for the default user.
     let user: Bytes?
     let password: Bytes?
-    /// Nil for all.
+    /// The database to import, or nil for all of them.
     let database: Int?
 
-    /// Without the user and the password.
+    /// The URL for messages, without the user and the password.
     var shown: String { (usesTLS ? "rediss://" : "redis://") + address }
 
     init(_ text: String) throws(Problem) {
@@ -63,7 +63,7 @@ struct RedisURL {
         return "\(text[..<hostEnd]):\(port)"
     }
 
-    /// One or two parts.
+    /// Splits `bytes` at the first `mark`, into one or two parts.
     private static func split(_ bytes: ArraySlice<UInt8>, at mark: Unicode.Scalar) -> [ArraySlice<
         UInt8
     >] {

@@ -3,7 +3,8 @@
 import Quantities
 
 struct RedisUsage {
-    /// Sent by operators, monitoring, replicas and this import, so they say nothing about the application.
+    /// Commands of operators, monitoring, replicas and this import, which the application does not
+    /// need.
     private static let administrative: Set<Substring> = [
         "acl", "bgrewriteaof", "bgsave", "config", "debug", "failover", "lastsave", "latency",
         "memory", "module",
@@ -13,11 +14,11 @@ struct RedisUsage {
 
     /// The commands that the server has run and the routers lack, most frequent first; nil if it has no statistics.
     let unsupportedCommands: [(name: String, calls: Int)]?
-    /// Those with keys; nil if the server does not say.
+    /// The numbers of the databases that have keys, or nil if the server does not report them.
     let databases: [Int]?
     private(set) var notes: [String] = []
 
-    /// `supported`: the routers' COMMAND LIST.
+    /// `supported` holds the command names from the routers' COMMAND LIST.
     init(of source: RedisSource, supported: Set<String>) throws(Failure) {
         // With --replace, a router of the same cluster would be written to after all.
         guard try source.info("server")?["rangekeeper_version"] == nil else {

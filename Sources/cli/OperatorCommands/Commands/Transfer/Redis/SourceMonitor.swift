@@ -4,11 +4,11 @@ import KVBase
 import RecordFiles
 
 struct SourceMonitor {
-    /// By default a primary pings its replicas every 10 s.
+    /// How long to wait for a replica to hear from its primary, which by default pings every 10 s.
     private static let pingWaitMilliseconds = 25_000
     private static let pollMilliseconds = 100
 
-    /// Nil if the source is known to be complete and current.
+    /// Why the source may be incomplete or outdated, or nil if it is known to be neither.
     let problem: SourceStatus.Problem?
     private let source: RedisSource
     private let initial: SourceStatus
@@ -32,7 +32,8 @@ struct SourceMonitor {
         problem = status.problem ?? (isCurrent ? nil : .silentPrimary)
     }
 
-    /// Throws unless the source is still what it was at the start.
+    /// Returns the source's status. Throws if its role or replication state has changed since the
+    /// start.
     @discardableResult
     func confirm() throws(Failure) -> SourceStatus {
         let status = try source.status()

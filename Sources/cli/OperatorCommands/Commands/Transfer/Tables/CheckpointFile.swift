@@ -7,27 +7,27 @@ import RecordFiles
 /// The progress of an import.
 struct ImportCheckpoint: Codable {
     var cluster: String
-    /// Its number.
+    /// The ID of the table.
     var table: String
-    /// The records that were written or skipped.
+    /// The position after the records that were written or skipped.
     var mark: ReadCheckpoint
-    /// How many of them were skipped. Absent in checkpoints of 0.3.
+    /// The number of records that were skipped because they had expired. Release 0.3 omits it.
     var expired: Int?
 }
 
 /// The progress of an export.
 struct ExportCheckpoint: Codable {
     var cluster: String
-    /// Its number.
+    /// The ID of the table.
     var table: String
-    /// What the command line says about the file.
+    /// The values of the flags that affect the file's content, which a resumed export must repeat.
     var form: [String]
     var records: Int
-    /// Those of the file that have these records.
+    /// The size of the output file up to the last of `records`.
     var bytes: Int
     /// The cursor of the next page.
     var cursor: Data
-    /// Absent in checkpoints of 0.3.
+    /// The warnings so far. Release 0.3 omits them.
     var warnings: ExportWarnings?
 }
 
@@ -35,14 +35,14 @@ struct ExportCheckpoint: Codable {
 struct CheckpointFile<Note: Codable> {
     let path: String
 
-    /// Nil when there is none that can be read.
+    /// Returns the checkpoint, or nil if the file is missing or invalid.
     func read() -> Note? {
         FileManager.default.contents(atPath: path).flatMap {
             try? JSONDecoder().decode(Note.self, from: $0)
         }
     }
 
-    /// Replaces the file whole. False when there is no writing.
+    /// Replaces the file atomically. Returns false if it cannot be written.
     func write(_ note: Note) -> Bool {
         guard let data = try? JSONEncoder().encode(note) else { return false }
         return (try? data.write(to: URL(fileURLWithPath: path), options: .atomic)) != nil

@@ -9,7 +9,7 @@ enum FileCommands {
     private static let forms = FieldEncoding.allCases.map(\.rawValue)
     private static let formats = RecordFormat.allCases.map(\.rawValue)
 
-    /// What both have to know about the file.
+    /// The flags that describe the file, for both import and export.
     private static let formFlags: [Flag] = [
         .option(
             "format", "FORMAT", choices: formats,
@@ -121,7 +121,7 @@ enum FileCommands {
             mayContainPassword: true, run: importDatabase),
     ]
 
-    /// The bare `import` also copies a Redis server, if it is given `--from` and no arguments.
+    /// Adds `--from` to the former command `import`, which then copies a Redis server.
     static func addDatabaseImport(to command: inout Command) {
         for index in command.positionals.indices { command.positionals[index].isRequired = false }
         command.flags += RedisImport.flags
@@ -181,7 +181,7 @@ extension Invocation {
         return columns
     }
 
-    /// How the file named `name` is to be read.
+    /// Returns the options for reading a file, from the flags and the file's `name`.
     func readingOptions(name: String) throws(Failure) -> ReadingOptions {
         var options = ReadingOptions()
         options.hasHeader = !has("no-header")

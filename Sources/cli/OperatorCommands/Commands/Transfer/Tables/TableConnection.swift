@@ -5,20 +5,19 @@ import KVBase
 import OperatorClient
 import RESP
 
-/// Commands address tables by name, and a missing table reads as empty. So the result of a call counts
-/// only if the same router still has the same table afterwards.
+/// A retrying connection to one table. Commands address tables by name, and a missing table reads
+/// as empty. So a result counts only if the router still has the same table afterwards.
 final class TableConnection {
-    /// In place of a table's number.
+    /// The value of `number` for a paged hash, which has no table ID.
     private static let pagedHash = "0"
 
     let cluster: Cluster
-    /// The table's name.
     let table: Bytes
-    /// Number of the table in its cluster, which no later one of the same name has.
+    /// The table's ID, which a later table of the same name does not reuse.
     private(set) var number = ""
     private(set) var hasLeader = true
     private(set) var keepsConflicts = false
-    /// The name no longer refers to the table that the transfer began with.
+    /// Whether the name no longer refers to the table that the transfer began with.
     private(set) var isTableGone = false
     private lazy var session = RouterSession(
         cluster, connect: { [unowned self] () throws(Failure) in try connect() },
@@ -85,7 +84,7 @@ final class TableConnection {
         (number, hasLeader, keepsConflicts) = (found.id, found.hasLeader, found.keepsConflicts)
     }
 
-    /// Such a hash supports the commands of a table, and was one in earlier releases.
+    /// Returns whether the name is that of a paged hash, which supports the commands of a table.
     private func isPagedHash(at router: RouterConnection) -> Bool {
         func query(_ words: String...) -> String? {
             try? router.call(words.map { Bytes($0.utf8) } + [table], deadline: cluster.deadline)
@@ -100,7 +99,7 @@ final class TableConnection {
         return Failure(.refused, "table '\(name)' was \(cause) while this command was running")
     }
 
-    /// Why there is no table of that name.
+    /// Returns the message that explains why the name does not refer to a table.
     private func missing(_ router: RouterConnection) -> String {
         let name = String(decoding: table, as: UTF8.self)
         let kind = try? router.call([Bytes("TYPE".utf8), table], deadline: cluster.deadline)

@@ -14,7 +14,7 @@ struct TableExport {
     private let connection: TableConnection
     private let writer: RecordFileWriter
     private let file: OutputFile
-    /// Nil if the output is not a regular file, and so cannot be resumed.
+    /// The checkpoint file, or nil if the output is not a regular file and cannot be resumed.
     private let checkpointFile: CheckpointFile<ExportCheckpoint>?
     /// The progress up to the last page written. It has no cursor before the first page and after the last.
     private var checkpoint: ExportCheckpoint
@@ -96,7 +96,7 @@ struct TableExport {
         return .ok
     }
 
-    /// Returns false if the reader has closed the pipe.
+    /// Writes all remaining pages. Returns false if the reader has closed the pipe.
     private mutating func writeAll() throws(Failure) -> Bool {
         var progress = TransferProgress(
             "exports", isShown: checkpointFile != nil || !Terminal.outputIsTTY)
@@ -135,7 +135,7 @@ struct TableExport {
         }
     }
 
-    /// About as many as will be exported; nil when that is not known.
+    /// Estimates the number of records to export, for the progress line. Nil if it is unknown.
     private func recordsInTable() -> Int? {
         guard !invocation.has("from"), !invocation.has("to") else { return nil }
         let tables = (try? connection.cluster.call(API.ListTables()))?.tables ?? []
@@ -145,7 +145,7 @@ struct TableExport {
 
     // MARK: Pages
 
-    /// `cursor`: of the page behind it; empty at the end.
+    /// Reads the page at `cursor`, and returns the cursor of the next, which is empty at the end.
     private mutating func nextPage(
         behind cursor: Bytes
     ) throws(Failure) -> (records: [FileRecord], cursor: Bytes) {
@@ -186,8 +186,8 @@ struct TableExport {
         return (records, page.cursor)
     }
 
-    /// Asks in slices, each retried on its own: every key counts against a quota, and a whole page would put it
-    /// deep into debt. Nil if the router refuses and they are not required.
+    /// Reads expiry times in slices, because every key counts against a quota and a whole page
+    /// would exceed it by far. Returns nil if the router refuses and they are not required.
     private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
         -> [Int64]?
     {
@@ -211,7 +211,7 @@ struct TableExport {
         return all
     }
 
-    /// In milliseconds since 1970; negative where there is none.
+    /// Returns each record's expiry time in Unix milliseconds, or a negative number if it has none.
     private func deadlines(
         of records: [FileRecord], _ router: RouterConnection
     ) throws(ClientError) -> [Int64] {

@@ -8,10 +8,10 @@ import Quantities
 import RESP
 import RecordFiles
 
-/// The records of a file, one after the other.
+/// Reads the records of an input file in order.
 private struct RecordSource {
     let file: InputFile
-    /// What was read.
+    /// The position after the records read so far.
     private(set) var mark = ReadCheckpoint()
     private var keys = RepeatedKeys()
 
@@ -46,7 +46,7 @@ private struct RecordSource {
         }
     }
 
-    /// What there is to say about what was read.
+    /// The warnings about the records read so far.
     var notes: [String] {
         guard keys.found.count > 0 else { return reader.notes.sentences }
         return reader.notes.sentences + [
@@ -63,13 +63,13 @@ private struct RecordSource {
 }
 
 extension FileRecord {
-    /// Writing such a record would only delete the live record with its key.
+    /// Whether the TTL has passed. Writing such a record would only delete the live one.
     fileprivate var hasExpired: Bool {
         deadline.map { Double($0) <= Date().timeIntervalSince1970 * 1_000 } ?? false
     }
 }
 
-/// Records on their way to the table.
+/// The encoded commands that write a batch of records in one pipeline.
 private struct WriteBatch {
     /// A router accepts this many pending commands from one client, or a few of the largest records.
     static let recordsMax = 512
@@ -80,7 +80,7 @@ private struct WriteBatch {
     private(set) var lines: [Int] = []
     /// The offset of each record in `commands`.
     private(set) var offsets: [Int] = []
-    /// What was read behind the last one.
+    /// The position in the file after the batch's last record.
     var end = ReadCheckpoint()
 
     /// Lines of the records that are skipped because they have expired.
@@ -110,14 +110,14 @@ struct TableImport {
     private let invocation: Invocation
     private let connection: TableConnection
     private var source: RecordSource
-    /// Nil if no checkpoint can be stored.
+    /// The checkpoint file, or nil if none can be stored.
     private var checkpointFile: CheckpointFile<ImportCheckpoint>?
     private let cluster: String
-    /// What is in the table, as far as the replies tell.
+    /// The position up to which the router has acknowledged all records.
     private var written = ReadCheckpoint()
     /// Records that this run skipped, or would skip, because they have expired.
     private var expired = Tally()
-    /// The same for earlier runs.
+    /// The number of expired records that earlier runs skipped.
     private var expiredBefore = 0
     private var checkpointTimer = IntervalTimer(.seconds(1))
 
@@ -186,7 +186,7 @@ struct TableImport {
 
     // MARK: Validation
 
-    /// What an earlier run has written of this file to this table.
+    /// Returns the position that an earlier import of this file into this table has reached.
     private mutating func earlierMark() -> ReadCheckpoint {
         guard !invocation.has("restart"), let found = checkpointFile?.read(),
             found.cluster == cluster,
@@ -199,7 +199,7 @@ struct TableImport {
         return found.mark
     }
 
-    /// Reads all of the file, so that nothing is written of one with a fault.
+    /// Reads the whole file first, so that nothing is written if it has an error.
     private mutating func validate(isDryRun: Bool, _ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("reads")
         var bytes = 0
@@ -241,7 +241,7 @@ struct TableImport {
         }
     }
 
-    /// Throws if the table cannot store the record.
+    /// Returns the next record. Throws if the table cannot store it.
     private mutating func nextRecord() throws(Failure) -> FileRecord? {
         guard let record = try source.next() else { return nil }
         guard record.deadline == nil || connection.hasLeader else {
@@ -309,9 +309,9 @@ struct TableImport {
         return batch
     }
 
-    /// Has a batch written, and reads the one behind it meanwhile. After an error that passes by itself all of it is
-    /// sent again, in order: so of records with the same key the last one stays, wherever they are. After a
-    /// refusal by a quota it resumes at the first refused record, because the batch may exceed the quota.
+    /// Writes a batch, and meanwhile reads and returns the next one. After a transient error the
+    /// whole batch is sent again in order, so the last record with a key still wins. After a quota
+    /// refusal it resumes at the first refused record, because the batch may exceed the quota.
     private mutating func write(_ batch: WriteBatch) throws(Failure) -> Result<WriteBatch, Failure>
     {
         guard !batch.lines.isEmpty else {
