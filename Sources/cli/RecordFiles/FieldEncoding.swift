@@ -13,12 +13,12 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
     private static let mark = Bytes("data:;base64,".utf8)
 
     /// Returns whether a field begins like a data URL, which the `mixed` encoding decodes.
-    static func isMarked(_ field: Bytes) -> Bool { field.starts(with: mark) }
+    static func isDataURL(_ field: Bytes) -> Bool { field.starts(with: mark) }
 
     /// Returns the bytes that `field` encodes, or nil if it is invalid in this encoding.
     func decode(_ field: Bytes) -> Bytes? {
         switch self {
-        case .mixed where Self.isMarked(field):
+        case .mixed where Self.isDataURL(field):
             Base64.decode(Bytes(field.dropFirst(Self.mark.count)))
         case .mixed, .text: field
         case .base64: Base64.decode(field)
@@ -34,7 +34,7 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
             let isText =
                 TextCheck.firstFault(in: bytes) == nil
                 && (admitsControls || !bytes.contains(where: Self.isControl))
-            if isText, self == .text || !Self.isMarked(bytes) { return bytes }
+            if isText, self == .text || !Self.isDataURL(bytes) { return bytes }
             return self == .text ? nil : Self.marked(bytes)
         case .base64:
             var field: Bytes = []

@@ -21,17 +21,18 @@ struct FieldReading {
             throw problem(
                 key, "the record has no key; to import an empty key, write it as data:;base64,")
         }
-        if Self.hasLooseAccent(key.text) { notes.looseAccents.add(line) }
+        if Self.hasCombiningAccent(key.text) { notes.combiningAccents.add(line) }
         return FileRecord(
-            key: try bytes(of: key, options.keyForm, "key", bytesMax: Limits.keyBytesMax, &notes),
+            key: try bytes(
+                of: key, options.keyEncoding, "key", bytesMax: Limits.keyBytesMax, &notes),
             value: try bytes(
-                of: value, options.valueForm, "value", bytesMax: Limits.valueBytesMax, &notes),
+                of: value, options.valueEncoding, "value", bytesMax: Limits.valueBytesMax, &notes),
             deadline: try deadline.flatMap { (field) throws(FileProblem) in try expiry(field) },
             line: line)
     }
 
     /// Returns whether `text` has a combining accent, which is one of U+0300 to U+036F.
-    private static func hasLooseAccent(_ text: Bytes) -> Bool {
+    private static func hasCombiningAccent(_ text: Bytes) -> Bool {
         zip(text, text.dropFirst()).contains { $0 == 0xCC || $0 == 0xCD && $1 < 0xB0 }
     }
 
@@ -56,7 +57,7 @@ struct FieldReading {
         guard bytes.count <= bytesMax else {
             throw problem(field, "the \(name) has \(bytes.count) bytes; the limit is \(bytesMax)")
         }
-        if encoding == .mixed, FieldEncoding.isMarked(field.text) { notes.markedFields.add(line) }
+        if encoding == .mixed, FieldEncoding.isDataURL(field.text) { notes.dataURLFields.add(line) }
         return bytes
     }
 

@@ -115,7 +115,7 @@ struct JSONScanner {
     /// Skips a number, `true`, `false` or `null`.
     private mutating func skipWord() throws(Stop) {
         let start = position
-        while position < text.count, Self.isOfWord(text[position]) { position += 1 }
+        while position < text.count, Self.isWordByte(text[position]) { position += 1 }
         // It may go on.
         guard position < text.count || isLast else { throw .needsMore }
         let word = String(decoding: text[start..<position], as: UTF8.self)
@@ -125,7 +125,7 @@ struct JSONScanner {
         }
     }
 
-    private static func isOfWord(_ byte: UInt8) -> Bool {
+    private static func isWordByte(_ byte: UInt8) -> Bool {
         switch byte {
         case 0x30...0x39, 0x41...0x5A, 0x61...0x7A, UInt8(ascii: "-"), UInt8(ascii: "+"),
             UInt8(ascii: "."):

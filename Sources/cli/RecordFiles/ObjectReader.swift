@@ -7,7 +7,7 @@ struct ObjectReader {
         case beginning
         case betweenObjects
         case withinList
-        case behindList
+        case afterList
     }
 
     private let options: ReadingOptions
@@ -37,7 +37,7 @@ struct ObjectReader {
         }
         switch (text[start], state) {
         case (UInt8(ascii: "["), .beginning): state = .withinList
-        case (UInt8(ascii: "]"), .withinList): state = .behindList
+        case (UInt8(ascii: "]"), .withinList): state = .afterList
         case (UInt8(ascii: "{"), .beginning), (UInt8(ascii: "{"), .betweenObjects),
             (UInt8(ascii: "{"), .withinList):
             if state == .beginning { state = .betweenObjects }

@@ -20,8 +20,8 @@ public struct ReadingOptions: Sendable {
     /// The file's format, or nil to detect it from the first character.
     public var format: RecordFormat?
     public var columns = RecordColumns()
-    public var keyForm = FieldEncoding.mixed
-    public var valueForm = FieldEncoding.mixed
+    public var keyEncoding = FieldEncoding.mixed
+    public var valueEncoding = FieldEncoding.mixed
     /// The column separator, or nil to detect it from the header.
     public var separator: UInt8?
     /// The encoding of a file without a byte order mark. Nil selects UTF-8, unless it is clearly
@@ -30,7 +30,7 @@ public struct ReadingOptions: Sendable {
     /// Whether spaces around unquoted fields are removed.
     public var trims = false
     /// Whether rows may omit trailing fields, which then count as empty.
-    public var takesShortRows = false
+    public var allowsShortRows = false
     /// How to read quoted line breaks that are ambiguous. If it is nil, they are an error.
     public var quotedBreaks: QuotedBreaks?
     /// How to read quotes. Nil means `csv`, except that ambiguous rows are reported or refused.
@@ -62,13 +62,13 @@ public struct ReadingNotes: Hashable, Sendable {
     public internal(set) var emptyRows = 0
     /// Rows that repeat the header or begin with a byte order mark, as when files were
     /// concatenated.
-    public internal(set) var otherBeginnings = Tally()
+    public internal(set) var repeatedHeaders = Tally()
     /// Unquoted fields with leading or trailing spaces, which are kept.
     public internal(set) var spacedFields = Tally()
     /// Keys with combining accents, as macOS writes them. They differ from keys that look the same.
-    public internal(set) var looseAccents = Tally()
+    public internal(set) var combiningAccents = Tally()
     /// Fields that were decoded from a data URL.
-    public internal(set) var markedFields = Tally()
+    public internal(set) var dataURLFields = Tally()
     /// TSV rows with a quoted field that needs no quotes, which may therefore be data.
     public internal(set) var removedQuotes = Tally()
     /// Rows with a quoted field whose lines look like rows themselves.
@@ -88,13 +88,15 @@ public struct ReadingNotes: Hashable, Sendable {
             sentences.append("\(what): \(tally.count), first in line \(tally.line)\(remedy)")
         }
         add(
-            otherBeginnings,
+            repeatedHeaders,
             "rows that look like the beginning of another file, imported as records")
         add(
             spacedFields, "fields with leading or trailing spaces, which are kept",
             "; --trim removes them")
-        add(looseAccents, "keys with combining accents, which differ from their precomposed forms")
-        add(markedFields, "fields that are read as bytes because they begin with data:;base64, ")
+        add(
+            combiningAccents,
+            "keys with combining accents, which differ from their precomposed forms")
+        add(dataURLFields, "fields that are read as bytes because they begin with data:;base64, ")
         add(
             removedQuotes, "rows with quotes around a field, which are removed",
             "; --quoting none keeps them")

@@ -5,19 +5,19 @@ import KVBase
 public struct RecordFileWriter: Sendable {
     public let format: RecordFormat
     public let columns: RecordColumns
-    public let keyForm: FieldEncoding
-    public let valueForm: FieldEncoding
+    public let keyEncoding: FieldEncoding
+    public let valueEncoding: FieldEncoding
     /// Escapes CSV and TSV cells so that a spreadsheet treats them as text.
     public let isForSpreadsheet: Bool
 
     public init(
-        _ format: RecordFormat, columns: RecordColumns, keyForm: FieldEncoding,
-        valueForm: FieldEncoding, isForSpreadsheet: Bool = false
+        _ format: RecordFormat, columns: RecordColumns, keyEncoding: FieldEncoding,
+        valueEncoding: FieldEncoding, isForSpreadsheet: Bool = false
     ) {
         self.format = format
         self.columns = columns
-        self.keyForm = keyForm
-        self.valueForm = valueForm
+        self.keyEncoding = keyEncoding
+        self.valueEncoding = valueEncoding
         self.isForSpreadsheet = isForSpreadsheet
     }
 
@@ -32,8 +32,8 @@ public struct RecordFileWriter: Sendable {
     /// Appends a record. Returns false, and appends nothing, if the encodings cannot represent it.
     public func append(_ record: FileRecord, to file: inout Bytes) -> Bool {
         let isJSON = format == .jsonl
-        guard let key = keyForm.encode(key: record.key, admitsControls: isJSON),
-            let value = valueForm.encode(record.value, admitsControls: isJSON)
+        guard let key = keyEncoding.encode(key: record.key, admitsControls: isJSON),
+            let value = valueEncoding.encode(record.value, admitsControls: isJSON)
         else { return false }
         let deadline = record.deadline.map { Bytes(String($0).utf8) }
         guard isJSON else {
@@ -64,7 +64,9 @@ public struct RecordFileWriter: Sendable {
             return encoding.encode(bytes, admitsControls: false).map(SpreadsheetCell.isFormula)
                 ?? false
         }
-        return records.filter { isFormula($0.key, keyForm) || isFormula($0.value, valueForm) }
+        return records.filter {
+            isFormula($0.key, keyEncoding) || isFormula($0.value, valueEncoding)
+        }
     }
 
     private func append(_ name: String, _ text: Bytes, to file: inout Bytes) {

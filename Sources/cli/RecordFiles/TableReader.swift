@@ -99,7 +99,7 @@ struct TableReader {
             guard let end = RowScanner.lineEnd(in: text, from: position, isLast: isLast) else {
                 return .needsMore
             }
-            if let separator = Self.separator(sayingLine: text[position..<end]) {
+            if let separator = Self.separator(declaredBy: text[position..<end]) {
                 if options.separator == nil { separators = [separator] }
                 return .passed(end: end, lineEnds: 1, nil)
             }
@@ -170,7 +170,7 @@ struct TableReader {
                 return .passed(end: scanner.end, lineEnds: scanner.lineEnds, nil)
             }
             let count = scanner.fields.count
-            guard count > (options.takesShortRows ? max(1, columns[0]) : last) else { continue }
+            guard count > (options.allowsShortRows ? max(1, columns[0]) : last) else { continue }
             found.append(
                 Header(
                     separator: separator, count: max(count, last + 1), key: columns[0],
@@ -201,7 +201,7 @@ struct TableReader {
     }
 
     /// Parses a first line such as Excel's `sep=;`. Returns nil for any other line.
-    private static func separator(sayingLine line: ArraySlice<UInt8>) -> UInt8? {
+    private static func separator(declaredBy line: ArraySlice<UInt8>) -> UInt8? {
         let words = line.filter { $0 != 0x0A && $0 != 0x0D && $0 != RowScanner.quote }
         guard words.count == 5,
             String(decoding: words.prefix(4), as: UTF8.self).lowercased() == "sep="
@@ -240,11 +240,11 @@ struct TableReader {
     }
 
     private static func plain(_ name: String) -> String {
-        func isAround(_ character: Character) -> Bool {
+        func isPadding(_ character: Character) -> Bool {
             character.isWhitespace || character == "\u{FEFF}"
         }
-        let front = name.drop(while: isAround)
-        let end = front.lastIndex { !isAround($0) }
+        let front = name.drop(while: isPadding)
+        let end = front.lastIndex { !isPadding($0) }
         return end.map { front[...$0].lowercased() } ?? ""
     }
 
@@ -282,7 +282,7 @@ struct TableReader {
         let isGood =
             count >= header.count
             ? scanner.fields[header.count...].allSatisfy(\.isEmpty)
-            : options.takesShortRows && count > header.key
+            : options.allowsShortRows && count > header.key
         guard !isGood else { return }
         let reference = options.hasHeader ? "the header" : "the first row"
         var message =
@@ -302,7 +302,7 @@ struct TableReader {
         let key = try cell(text, header.key, line: line, &notes)
         let value = try cell(text, header.value, line: line, &notes)
         if key.starts(with: Self.byteOrderMark) || (key, value) == header.names {
-            notes.otherBeginnings.add(line)
+            notes.repeatedHeaders.add(line)
         }
         var deadline: FieldReading.Field?
         if let column = header.deadline {
@@ -348,12 +348,13 @@ struct TableReader {
                 )
             }
         }
-        func isAround(_ byte: UInt8) -> Bool { byte == RowScanner.space || byte == 0x09 }
-        guard let first = content.first, let last = content.last, isAround(first) || isAround(last)
+        func isPadding(_ byte: UInt8) -> Bool { byte == RowScanner.space || byte == 0x09 }
+        guard let first = content.first, let last = content.last,
+            isPadding(first) || isPadding(last)
         else { return content }
         if options.trims {
-            content = Bytes(content.drop(while: isAround))
-            while let last = content.last, isAround(last) { content.removeLast() }
+            content = Bytes(content.drop(while: isPadding))
+            while let last = content.last, isPadding(last) { content.removeLast() }
         } else {
             notes.spacedFields.add(line)
         }
@@ -364,10 +365,10 @@ struct TableReader {
     private static func withLineFeeds(_ content: Bytes) -> Bytes {
         var result: Bytes = []
         result.reserveCapacity(content.count)
-        var isBehindReturn = false
+        var followsReturn = false
         for byte in content {
-            if byte != 0x0A || !isBehindReturn { result.append(byte == 0x0D ? 0x0A : byte) }
-            isBehindReturn = byte == 0x0D
+            if byte != 0x0A || !followsReturn { result.append(byte == 0x0D ? 0x0A : byte) }
+            followsReturn = byte == 0x0D
         }
         return result
     }

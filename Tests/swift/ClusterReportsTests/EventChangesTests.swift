@@ -22,7 +22,7 @@ import Testing
         return decision
     }
 
-    private func net(_ decisions: Decision...) -> [EventChanges.Thing: String] {
+    private func net(_ decisions: Decision...) -> [EventChanges.Item: String] {
         EventChanges(decisions, since: Self.time).net.mapValues { "\($0.then)>\($0.now)" }
     }
 
@@ -119,7 +119,7 @@ import Testing
                 == [
                     .replica(GroupID(1), NodeID(1)): "there>",
                     .replica(GroupID(1), NodeID(3)): ">there",
-                    .revival(GroupID(3)): ">1 of 3 replicas",
+                    .quorumRecovery(GroupID(3)): ">1 of 3 replicas",
                     .replica(GroupID(3), NodeID(2)): ">there",
                 ])
     }
@@ -172,7 +172,7 @@ import Testing
             changes.filter { $0.value.wasThere == nil }.keys.sorted() == (isWhole ? [] : ["lax"]))
     }
 
-    @Test func theStoryReachesBackAsFarAsAllItsParts() {
+    @Test func theEventLogReachesBackAsFarAsAllItsParts() {
         let (first, later, asked) = (told(1, ""), told(50, ""), command(70, "drain", "{}"))
         #expect(ClusterViews.reach(first, asked, auditFirst: 1, restoredAt: 0) == nil)
         #expect(ClusterViews.reach(later, asked, auditFirst: 1, restoredAt: 0)?.since == 50)

@@ -16,7 +16,7 @@ import Testing
     private func writer(_ format: RecordFormat, isForSpreadsheet: Bool = false) -> RecordFileWriter
     {
         RecordFileWriter(
-            format, columns: RecordColumns(), keyForm: .mixed, valueForm: .mixed,
+            format, columns: RecordColumns(), keyEncoding: .mixed, valueEncoding: .mixed,
             isForSpreadsheet: isForSpreadsheet)
     }
 

@@ -27,20 +27,20 @@ import Testing
         var random = SeededRandom(seed: seed)
         let forms: [FieldEncoding] = [.mixed, .base64, .hex]
         var options = ReadingOptions()
-        options.keyForm = forms[Int(random.below(3))]
-        options.valueForm = forms[Int(random.below(3))]
+        options.keyEncoding = forms[Int(random.below(3))]
+        options.valueEncoding = forms[Int(random.below(3))]
         if random.chance(1, in: 2) { options.columns.deadline = "ends, \"when\"" }
         if random.chance(1, in: 2) { options.format = format }
         options.isForSpreadsheet = seed > 60
         let writer = RecordFileWriter(
-            format, columns: options.columns, keyForm: options.keyForm,
-            valueForm: options.valueForm, isForSpreadsheet: options.isForSpreadsheet)
+            format, columns: options.columns, keyEncoding: options.keyEncoding,
+            valueEncoding: options.valueEncoding, isForSpreadsheet: options.isForSpreadsheet)
         var file = writer.header()
         var records: [FileRecord] = []
         for _ in 0..<(1 + random.below(20)) {
             var record = FileRecord(key: Self.bytes(&random), value: Self.bytes(&random))
             // Only `mixed` has a way to write the empty key.
-            if record.key.isEmpty, options.keyForm != .mixed { record.key = [0] }
+            if record.key.isEmpty, options.keyEncoding != .mixed { record.key = [0] }
             if options.columns.deadline != nil, random.chance(1, in: 2) {
                 record.deadline = max(FieldReading.deadlineMin, random.below(1 << 46))
             }
@@ -54,7 +54,7 @@ import Testing
     /// Who wants the text alone hears of what is none.
     @Test func textAloneTakesTextOnly() throws {
         let writer = RecordFileWriter(
-            .csv, columns: RecordColumns(), keyForm: .text, valueForm: .text)
+            .csv, columns: RecordColumns(), keyEncoding: .text, valueEncoding: .text)
         var file = writer.header()
         let value = "data:;base64,AAE="
         #expect(writer.append(record("a", value), to: &file))
@@ -62,18 +62,18 @@ import Testing
         #expect(!writer.append(FileRecord(key: [], value: []), to: &file))
         #expect(file == Bytes("key,value\na,\"data:;base64,AAE=\"\n".utf8))
         var options = ReadingOptions()
-        options.valueForm = .text
+        options.valueEncoding = .text
         #expect(try read(file, options).records == [record("a", value)])
         let (marked, notes) = try read(file)
         #expect(marked == [FileRecord(key: [0x61], value: [0, 1])])
-        #expect(notes.markedFields.count == 1)
+        #expect(notes.dataURLFields.count == 1)
     }
 
     @Test func plainRecordsLookPlain() {
         var lines: [RecordFormat: String] = [:]
         for format in RecordFormat.allCases {
             let writer = RecordFileWriter(
-                format, columns: RecordColumns(), keyForm: .mixed, valueForm: .mixed)
+                format, columns: RecordColumns(), keyEncoding: .mixed, valueEncoding: .mixed)
             var file = writer.header()
             _ = writer.append(record("Zoë", "a b"), to: &file)
             lines[format] = String(decoding: file, as: UTF8.self)

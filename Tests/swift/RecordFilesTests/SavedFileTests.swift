@@ -99,14 +99,14 @@ import Testing
 
     @Test func accentsOfTheirOwnAreTold() throws {
         let notes = try read("key,value\nZoë,1\nZoe\u{308},2\n").notes
-        #expect(notes.looseAccents.count == 1 && notes.looseAccents.line == 3)
+        #expect(notes.combiningAccents.count == 1 && notes.combiningAccents.line == 3)
     }
 
     /// They may be records, so they stay.
     @Test(arguments: ["", "\u{FEFF}"]) func aSecondFileBehindTheFirstIsTold(mark: String) throws {
         let (records, notes) = try read("key,value\na,1\n\(mark)key,value\nb,2\n")
         #expect(records == [record("a", "1"), record("\(mark)key", "value"), record("b", "2")])
-        #expect(notes.otherBeginnings.count == 1 && notes.otherBeginnings.line == 3)
+        #expect(notes.repeatedHeaders.count == 1 && notes.repeatedHeaders.line == 3)
         #expect(notes.sentences.count == 1)
     }
 
@@ -121,7 +121,7 @@ import Testing
         let file = "key,value,note\na,1\nb\n"
         #expect(throws: FileProblem.self) { try read(file) }
         #expect(
-            try read(file, { $0.takesShortRows = true }).records == [
+            try read(file, { $0.allowsShortRows = true }).records == [
                 record("a", "1"), record("b", ""),
             ])
     }
@@ -151,8 +151,8 @@ import Testing
             $0.columns.key = "id"
             $0.columns.value = "payload"
             $0.columns.deadline = "ends"
-            $0.keyForm = .hex
-            $0.valueForm = .hex
+            $0.keyEncoding = .hex
+            $0.valueEncoding = .hex
         }
         #expect(
             records == [

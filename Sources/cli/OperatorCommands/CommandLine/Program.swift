@@ -15,7 +15,7 @@ public struct Program {
         signal(SIGPIPE, SIG_IGN)
         // As in the daemons: an unresponsive name server must not use up the request timeout.
         setenv("RES_OPTIONS", "timeout:1", 0)
-        Terminal.keepNumbers()
+        Terminal.reserveStandardDescriptors()
         let code: ExitCode
         do throws(Failure) {
             code = try dispatch()

@@ -12,7 +12,7 @@ struct NodeCensus {
     /// The addresses of the nodes that did not respond, each with the reason.
     private(set) var failures: [(address: String, reason: String)] = []
     /// Whether some nodes did not respond because authentication failed on either side.
-    private(set) var lacksProof = false
+    private(set) var hasAuthenticationFailures = false
     /// A hash of the inventories, which is equal for two rounds that found the same state.
     private var fingerprint = 0
 
@@ -22,7 +22,7 @@ struct NodeCensus {
     /// Asks the nodes at `addresses`, and every further one that they know of.
     init(_ addresses: [String], as identity: ClientIdentity?, timeout: Double) {
         var queried: Set<String> = [""]
-        var seen: Set<NodeInventory.RemotePeer> = []
+        var seen: Set<NodeInventory.Origin> = []
         var waiting = addresses.filter { queried.insert($0).inserted }
         while !waiting.isEmpty {
             let (done, all) = (queried.count - 1 - waiting.count, queried.count - 1)
@@ -34,20 +34,22 @@ struct NodeCensus {
             for (address, response) in zip(waiting, responses) {
                 switch response {
                 case .success(let inventory):
-                    if seen.insert(inventory.speaker).inserted { inventories.append(inventory) }
+                    if seen.insert(inventory.origin).inserted { inventories.append(inventory) }
                     for node in inventory.nodes where queried.insert(node.rpcAddress).inserted {
                         known.append(node.rpcAddress)
                     }
                 case .failure(let error):
                     failures.append((address, error.message))
-                    if error.kind == .answered(.unauthenticated) { lacksProof = true }
+                    if error.kind == .answered(.unauthenticated) {
+                        hasAuthenticationFailures = true
+                    }
                 }
             }
             waiting = known
         }
         ProgressLine.clear()
         inventories.sort { ($0.cluster, $0.node.id) < ($1.cluster, $1.node.id) }
-        fingerprint = essence
+        fingerprint = contentHash
     }
 
     private static func query(
@@ -80,7 +82,7 @@ struct NodeCensus {
     }
 
     /// A hash of the inventories without their applied indexes, which always grow.
-    private var essence: Int {
+    private var contentHash: Int {
         var hasher = Hasher()
         for var inventory in inventories {
             for index in inventory.replicas.indices { inventory.replicas[index].applied = .none }
@@ -105,10 +107,10 @@ struct NodeCensus {
 }
 
 extension NodeInventory {
-    fileprivate struct RemotePeer: Hashable {
+    fileprivate struct Origin: Hashable {
         var cluster: UInt64
         var node: NodeID
     }
 
-    fileprivate var speaker: RemotePeer { RemotePeer(cluster: cluster, node: node.id) }
+    fileprivate var origin: Origin { Origin(cluster: cluster, node: node.id) }
 }

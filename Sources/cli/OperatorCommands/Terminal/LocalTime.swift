@@ -47,7 +47,7 @@ struct LocalTime {
             guard resolve("\(text.prefix(10)) 23:00", now, isPast: isPast) != nil else {
                 return nil
             }
-            return moment(time_t(date.timeIntervalSince1970))
+            return sinceEpoch(time_t(date.timeIntervalSince1970))
         }
         var words = text.split { $0 == " " || $0 == "T" }
         guard let first = words.first else { return nil }
@@ -68,10 +68,10 @@ struct LocalTime {
             fields.tm_isdst = -1
             time = mktime(&fields)
         }
-        return moment(time)
+        return sinceEpoch(time)
     }
 
-    private static func moment(_ time: time_t) -> time_t? { time >= 0 ? time : nil }
+    private static func sinceEpoch(_ time: time_t) -> time_t? { time >= 0 ? time : nil }
 
     private static let months = [
         "january", "february", "march", "april", "may", "june", "july", "august", "september",

@@ -99,7 +99,7 @@ enum Terminal {
 
     /// Occupies closed standard descriptors, so that no file or socket gets their numbers. I/O on
     /// them still fails.
-    static func keepNumbers() {
+    static func reserveStandardDescriptors() {
         for descriptor in 0...2 as ClosedRange<Int32> where fcntl(descriptor, F_GETFD) < 0 {
             _ = open("/dev/null", descriptor == 0 ? O_WRONLY : O_RDONLY)
         }

@@ -135,15 +135,15 @@ extension ClusterViews {
         let targets = (away + wiped).map { controller.nodes[$0]?.startTarget ?? nodeName($0) }
             .joined(separator: ", ")
         let start = targets.isEmpty ? "" : "start \(targets); "
-        let revive = "kvctl group unsafe-recover \(group.record.id)"
+        let recover = "kvctl group unsafe-recover \(group.record.id)"
         if !lacking.isEmpty {
             return
                 "writes are missing on \(names(lacking)), possibly because a disk was restored from an older copy: "
-                + "\(start)if no node has them any more: \(revive)"
+                + "\(start)if no node has them any more: \(recover)"
         }
         if 2 * wiped.count >= hosts.count {
             return "\(names(wiped)) came back empty, so no majority is left: \(start)"
-                + "only if that data is lost for good: \(revive)"
+                + "only if that data is lost for good: \(recover)"
         }
         if away.isEmpty {
             return group.record.isRaftGroup
@@ -151,7 +151,7 @@ extension ClusterViews {
                 : "it is being created: retry in a second"
         }
         return "start \(names(away))"
-            + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(revive)")
+            + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(recover)")
     }
 
     /// Reports a group's missing replicas. Nil if these are only in maintenance or reported as

@@ -71,11 +71,13 @@ extension ClusterViews {
     public func current(_ basis: PlanBasis) -> PlanBasis {
         let shards = basis.shards.compactMap { controller.shards[ShardID($0.id)] }
         let groups = basis.groups.compactMap { group in
-            controller.groups[GroupID(group.id)].map { (status: $0, isLed: group.leader != nil) }
+            controller.groups[GroupID(group.id)].map {
+                (status: $0, hasLeader: group.leader != nil)
+            }
         }
         return PlanBasis(
             cluster: hex(controller.cluster), shards: shards.compactMap(state),
-            groups: groups.map { state($0.status, withLeader: $0.isLed) })
+            groups: groups.map { state($0.status, withLeader: $0.hasLeader) })
     }
 
     // MARK: Tables
@@ -116,7 +118,7 @@ extension ClusterViews {
         var basis = PlanBasis(cluster: hex(controller.cluster))
         var steps: [String] = []
         var isLeader = false
-        var heirs: [NodeID] = []
+        var successors: [NodeID] = []
         var nodes = SortedRecords<NodeID, ForecastView>()
         func concern(_ node: NodeID) {
             guard nodes[node] == nil else { return }
@@ -143,10 +145,12 @@ extension ClusterViews {
                 let load = controller.loads.operations(of: plan.group)
                 nodes.update(plan.old.node) { $0.after.operations.reduce(by: load) }
                 let next = group.record.placements.map(\.node).filter { $0 != plan.old.node }
-                if let heir = controller.likelyLeader(on: next + [plan.node], after: heirs) {
-                    heirs.append(heir)
-                    concern(heir)
-                    nodes.update(heir) { $0.after.operations.value? += load }
+                if let successor = controller.likelyLeader(
+                    on: next + [plan.node], after: successors)
+                {
+                    successors.append(successor)
+                    concern(successor)
+                    nodes.update(successor) { $0.after.operations.value? += load }
                 }
             }
         }

@@ -22,8 +22,8 @@ extension ClusterViews {
         with time: UInt64, _ commands: [AuditedCommandView], about subject: EventSubject?,
         limit: Int
     ) -> ComparisonView {
-        let annals = annals(commands)
-        let (decisions, commands) = (annals.decisions, annals.commands)
+        let datedEvents = datedEvents(commands)
+        let (decisions, commands) = (datedEvents.decisions, datedEvents.commands)
         let reach = Self.reach(
             decisions.first, commands.first,
             auditFirst: controller.auditHead.first, restoredAt: controller.restoredAt)
@@ -88,10 +88,10 @@ extension ClusterViews {
         let settings = Set(controller.configuration.map(\.name))
         var found: [DifferenceView] = []
         var replicas: [GroupID: (left: [NodeID], came: [NodeID], at: UInt64)] = [:]
-        for (thing, change) in changes.net {
+        for (item, change) in changes.net {
             var one = DifferenceView(
                 kind: "node", what: "", then: change.then, now: change.now, at: change.at ?? 0)
-            switch thing {
+            switch item {
             case .setting(let setting):
                 guard settings.contains(setting) else { continue }
                 (one.kind, one.what, one.setting) = ("setting", "setting \(setting)", setting)
@@ -118,7 +118,7 @@ extension ClusterViews {
                 one.what = "shard \(id) of \(table.name)"
                 (one.then, one.now) = ("in group \(change.then)", "in group \(change.now)")
                 one.groups = [change.then, change.now].compactMap { UInt32($0) }
-            case .revival(let id):
+            case .quorumRecovery(let id):
                 (one.kind, one.what, one.groups) = ("replicas", "group \(id)", [id.rawValue])
                 (one.then, one.now) = ("before quorum loss", "recovered with \(change.now)")
             case .replica(let group, let node):
@@ -130,7 +130,7 @@ extension ClusterViews {
             }
             found.append(one)
         }
-        func places(_ nodes: [NodeID]) -> String {
+        func location(_ nodes: [NodeID]) -> String {
             nodes.isEmpty ? "" : "on " + nodes.sorted().map(name).joined(separator: ", ")
         }
         for (id, moved) in replicas where controller.groups[id] != nil {
@@ -138,7 +138,7 @@ extension ClusterViews {
             found.append(
                 DifferenceView(
                     kind: "replicas", what: "replica\(count == 1 ? "" : "s") of group \(id)",
-                    then: places(moved.left), now: places(moved.came), at: moved.at,
+                    then: location(moved.left), now: location(moved.came), at: moved.at,
                     nodes: (moved.left + moved.came).sorted().map(name), groups: [id.rawValue]))
         }
         return found

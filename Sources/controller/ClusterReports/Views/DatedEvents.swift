@@ -77,7 +77,7 @@ public struct DatedEvents {
 }
 
 extension ClusterViews {
-    func annals(_ commands: [AuditedCommandView] = []) -> DatedEvents {
+    func datedEvents(_ commands: [AuditedCommandView] = []) -> DatedEvents {
         DatedEvents(controller.storedDecisions, commands, now: wallClock)
     }
 }

@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 struct EventChanges {
-    enum Thing: Hashable {
+    enum Item: Hashable {
         case setting(String)
         case node(NodeID)
         case weight(NodeID)
@@ -16,7 +16,7 @@ struct EventChanges {
         /// The group that serves a shard.
         case owner(ShardID)
         case replica(GroupID, NodeID)
-        case revival(GroupID)
+        case quorumRecovery(GroupID)
     }
 
     /// A value before and after. An empty value means that the object does not exist.
@@ -35,7 +35,7 @@ struct EventChanges {
 
     private let since: UInt64
     /// The change of each item. The order of this and the other dictionaries is never used.
-    private var changes: [Thing: Change] = [:]
+    private var changes: [Item: Change] = [:]
     private(set) var cuts: [ShardID: Cut] = [:]
     /// The shards that were merged away after `since`, by the split point at which they began.
     private var merged: [Cut: ShardID] = [:]
@@ -51,20 +51,19 @@ struct EventChanges {
     }
 
     /// The changes whose current value differs from the original one, in no order.
-    var net: [Thing: Change] { changes.filter { $0.value.then != $0.value.now } }
+    var net: [Item: Change] { changes.filter { $0.value.then != $0.value.now } }
 
     /// Records a new value. `before` is used only for an item's first event, because each new
     /// controller reports a down node again.
-    private mutating func record(_ thing: Thing, from before: String, to after: String, at: UInt64)
-    {
-        var change = changes[thing] ?? Change(then: before, now: before)
+    private mutating func record(_ item: Item, from before: String, to after: String, at: UInt64) {
+        var change = changes[item] ?? Change(then: before, now: before)
         if at < since, change.at == nil {
             change.then = after
         } else if change.now != after {
             change.at = at
         }
         change.now = after
-        changes[thing] = change
+        changes[item] = change
     }
 
     private mutating func apply(_ decision: Decision) {
@@ -91,7 +90,7 @@ struct EventChanges {
         case .replicaAdded(let id, _): record(.replica(id, node), from: "", to: "there", at: at)
         case .quorumRecovered(let id, let left, let wanted, let isQuorumTable) where at >= since:
             let members = isQuorumTable ? "owners" : "replicas"
-            record(.revival(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
+            record(.quorumRecovery(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
         case .shardHandedOver(let shard, let from, let to, _, let isRollback):
             // The rollback may be all that the log has of a move.
             record(.owner(shard), from: "\(isRollback ? to : from)", to: "\(to)", at: at)
@@ -158,10 +157,10 @@ struct TableChanges {
                 wereThere[event.name] = !event.isDrop
                 continue
             }
-            let told: Bool? = event.isSure ? event.isDrop : wereThere[event.name]
-            let unlessTold: Bool? = isWhole ? false : nil
+            let known: Bool? = event.isSure ? event.isDrop : wereThere[event.name]
+            let assumed: Bool? = isWhole ? false : nil
             var change =
-                changes[event.name] ?? Change(wasThere: told ?? unlessTold, at: event.at)
+                changes[event.name] ?? Change(wasThere: known ?? assumed, at: event.at)
             if event.isDrop || event.isSure { change.at = event.at }
             if event.isDrop, event.isSure { change.isDropped = true }
             changes[event.name] = change

@@ -66,16 +66,16 @@ extension ClusterViews {
         let (from, step) = (UInt64(first) * 60_000, UInt64(map.step) * 60_000)
         let time = from..<UInt64(last) * 60_000 + step
         // An operation may have begun at another time.
-        let told = entries([], about: subject, steps: false, where: time.contains)
+        let events = entries([], about: subject, steps: false, where: time.contains)
             .filter { entry in
                 entry.decisions.allSatisfy {
                     $0.table.isEmpty || tables?.contains($0.table) != false
                 }
             }
             .compactMap { entry in
-                time.contains(entry.at) ? wayToMore(of: entry).map { (entry, $0) } : nil
+                time.contains(entry.at) ? detailCommand(of: entry).map { (entry, $0) } : nil
             }
-        let marks = told.suffix(Self.marksMax).map { entry, show in
+        let marks = events.suffix(Self.marksMax).map { entry, show in
             let entry = view(entry)
             let operation = entry.operation.map { OperationID($0) }
             return HeatView.Mark(
@@ -84,11 +84,11 @@ extension ClusterViews {
                 operation: entry.operation, show: show,
                 undo: Nullable(operation.flatMap { controller.rollback(of: $0) }))
         }
-        return (marks, told.count - marks.count)
+        return (marks, events.count - marks.count)
     }
 
     /// Returns the command that shows more about the entry, or nil if it concerns no keys.
-    private func wayToMore(of entry: EventEntry) -> String? {
+    private func detailCommand(of entry: EventEntry) -> String? {
         guard entry.operation == .none else {
             let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil
             return isAboutKeys || entry.shard != nil

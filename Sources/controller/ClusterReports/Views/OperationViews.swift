@@ -253,7 +253,7 @@ extension ClusterViews {
     public func decisions(
         about subject: EventSubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
-        let chosen = annals().decisions.withVerdicts().filter { decision in
+        let chosen = datedEvents().decisions.withVerdicts().filter { decision in
             switch decision.kind {
             case .decision, .leaders, .daemon: break
             case .finding, .relief, .alert: return false

@@ -14,7 +14,7 @@ public enum RunbookStep: Equatable {
     case forget(node: String)
     case maintain(node: String, seconds: Double)
     case endMaintenance(node: String)
-    case lighten(node: String, weight: UInt8)
+    case reduceWeight(node: String, weight: UInt8)
     case set(String, to: String)
     case resume(OperationID)
     case apply(OperationID)
@@ -52,7 +52,7 @@ public enum RunbookStep: Equatable {
         } else if let given = read("node maintenance * --end") {
             self = .endMaintenance(node: given[0])
         } else if let given = read("node weight * *"), let weight = UInt8(given[1]) {
-            self = .lighten(node: given[0], weight: weight)
+            self = .reduceWeight(node: given[0], weight: weight)
         } else if let given = read("config set * *") {
             self = .set(given[0], to: given[1])
         } else if let given = read("ops resume *"), let id = UInt32(given[0]) {
@@ -73,7 +73,7 @@ public enum RunbookStep: Equatable {
         case .forget(let node): API.RemoveNode(node: node)
         case .maintain(let node, let seconds): API.BeginMaintenance(node: node, seconds: seconds)
         case .endMaintenance(let node): API.EndMaintenance(node: node)
-        case .lighten(let node, let weight): API.SetNodeWeight(node: node, weight: Int(weight))
+        case .reduceWeight(let node, let weight): API.SetNodeWeight(node: node, weight: Int(weight))
         case .set(let name, let value): API.SetSetting(name: name, value: value)
         case .resume(let id): API.ResumeOperation(operation: id.rawValue)
         case .apply(let id): API.ApplyProposal(operation: id.rawValue)
@@ -116,21 +116,21 @@ extension ClusterViews {
         case .replace(let name):
             guard let node = node(named: name), node.replicas > 0 else { return .done }
             // An alert may be about one that only Prometheus has lost.
-            let isWell = node.isLive && !node.isDegraded
-            return emptying(node)
-                ?? (isWell ? .needless("\(name) is up and healthy") : ofLost(node))
+            let isHealthy = node.isLive && !node.isDegraded
+            return evacuationProgress(node)
+                ?? (isHealthy ? .needless("\(name) is up and healthy") : progressOfLost(node))
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
         case .drain(let name):
             guard let node = node(named: name),
                 node.replicas > 0 || controller.hasHintReplica(node.record.id)
             else { return .done }
-            return emptying(node) ?? .due
+            return evacuationProgress(node) ?? .due
         case .forget(let name):
             guard let node = node(named: name) else { return .done }
             return node.connection == nil ? .due : .needless("\(name) still runs")
         case .maintain(let name, _): return standing(name, isDone: \.isInMaintenance)
         case .endMaintenance(let name): return standing(name) { !$0.isInMaintenance }
-        case .lighten(let name, let weight): return standing(name) { $0.weight <= weight }
+        case .reduceWeight(let name, let weight): return standing(name) { $0.weight <= weight }
         case .set(let name, let value):
             let isSet = controller.configuration.contains { $0.name == name && $0.value == value }
             return isSet ? .done : .due
@@ -139,7 +139,7 @@ extension ClusterViews {
         }
     }
 
-    private func ofLost(_ node: NodeStatus) -> RunbookStep.Standing {
+    private func progressOfLost(_ node: NodeStatus) -> RunbookStep.Standing {
         guard silentZones.contains(where: { $0.zone == node.record.zone }) else { return .due }
         return .needless(
             "no node of its zone sends heartbeats; first check what its machines share")
@@ -172,7 +172,7 @@ extension ClusterViews {
     }
 
     /// Returns the state of an operation that is moving the node's replicas away, if there is one.
-    private func emptying(_ node: NodeStatus) -> RunbookStep.Standing? {
+    private func evacuationProgress(_ node: NodeStatus) -> RunbookStep.Standing? {
         let moving = openOperations.map(\.record).filter {
             $0.old.node == node.record.id && $0.step != .proposed
         }
@@ -194,7 +194,7 @@ extension ClusterViews {
         return switch state(group.reports[index], placement) {
         case "active": .needless("its replica on \(name) is active")
         case "lagging", "restoring": .needless("its replica on \(name) is catching up")
-        default: controller.nodes[placement.node].map(ofLost) ?? .due
+        default: controller.nodes[placement.node].map(progressOfLost) ?? .due
         }
     }
 }

@@ -30,27 +30,28 @@ extension RunbookView {
     private static let casesMax = 8
 
     public init(
-        _ runbook: Runbook, _ matter: AlertState, standing: (RunbookStep) -> RunbookStep.Standing
+        _ runbook: Runbook, _ alertState: AlertState,
+        standing: (RunbookStep) -> RunbookStep.Standing
     ) {
-        let assessment = Self.verdict(on: runbook, matter)
+        let assessment = Self.verdict(on: runbook, alertState)
         self.init(
             code: runbook.code, title: runbook.title, urgency: assessment.urgency,
             verdict: assessment.text,
-            cases: Array(matter.cases.prefix(Self.casesMax)),
-            omitted: max(0, matter.cases.count - Self.casesMax), names: matter.names,
-            blocks: runbook.blocks.map { Self.filled($0, matter.names) })
-        if let worst = matter.worst, worst.severity == "critical",
-            matter.cases.first?.severity != "critical"
+            cases: Array(alertState.cases.prefix(Self.casesMax)),
+            omitted: max(0, alertState.cases.count - Self.casesMax), names: alertState.names,
+            blocks: runbook.blocks.map { Self.filled($0, alertState.names) })
+        if let worst = alertState.worst, worst.severity == "critical",
+            alertState.cases.first?.severity != "critical"
         {
             (urgency, verdict, first) = ("now", "Yes: \(worst.text).", worst.code)
         }
-        tick(runbook.changes, matter, standing)
+        setProgress(runbook.changes, alertState, standing)
     }
 
     /// Sets the progress of the mitigation steps. They are evaluated in order, so that a step which
     /// undoes an earlier one does not count as done before it.
-    private mutating func tick(
-        _ changes: [(place: Int, words: [String])], _ matter: AlertState,
+    private mutating func setProgress(
+        _ changes: [(place: Int, words: [String])], _ alertState: AlertState,
         _ standing: (RunbookStep) -> RunbookStep.Standing
     ) {
         var isReached = true
@@ -58,22 +59,23 @@ extension RunbookView {
             guard let words = Self.filled(written, names), let step = RunbookStep(words) else {
                 continue
             }
-            let isCalledFor = matter.present.contains { Self.filled(written, $0) != nil }
+            let isCalledFor = alertState.present.contains { Self.filled(written, $0) != nil }
             let view =
                 isReached
                 ? StepView(
-                    step, standing(step), isCalledFor: isCalledFor, isFound: !matter.cases.isEmpty)
+                    step, standing(step), isCalledFor: isCalledFor,
+                    isFound: !alertState.cases.isEmpty)
                 : .later
             isReached = view.state == "done"
             (blocks[index].text, blocks[index].step) = (Self.line(words, template: written), view)
         }
     }
 
-    private static func verdict(on runbook: Runbook, _ matter: AlertState) -> (
+    private static func verdict(on runbook: Runbook, _ alertState: AlertState) -> (
         urgency: String, text: String
     ) {
         guard runbook.code.hasPrefix("KV") else {
-            switch matter.cases.first?.severity ?? "" {
+            switch alertState.cases.first?.severity ?? "" {
             case "": return ("no", "No: this finding is not active.")
             case "critical": return ("now", "Yes: this is critical.")
             case "warning":
@@ -81,7 +83,7 @@ extension RunbookView {
             default: return ("no", "No: it is a notice.")
             }
         }
-        if matter.isOver {
+        if alertState.isOver {
             // A new notification may not have arrived yet.
             return runbook.severity.contains("critical")
                 ? ("perhaps", "No, unless it fires again: it was last reported as resolved.")
@@ -90,7 +92,7 @@ extension RunbookView {
         switch runbook.severity {
         case "critical":
             // Alertmanager may not be configured to notify the controllers.
-            return matter.cases.isEmpty
+            return alertState.cases.isEmpty
                 ? ("perhaps", "Yes, if the alert fires: it is critical.")
                 : ("now", "Yes: this alert is critical.")
         case "warning":
@@ -138,7 +140,7 @@ extension ClusterViews {
     /// Returns the state of the finding or alert `code`. `text` is that of the occurrence that was
     /// asked about, and `findings` holds all findings, most severe first.
     public func matter(
-        of code: String, about subject: EventSubject?, told: String, findings: [Finding]
+        of code: String, about subject: EventSubject?, told text: String, findings: [Finding]
     ) -> AlertState {
         let decisions = controller.storedDecisions
         // A page stays with its node when the last step has forgotten it.
@@ -153,7 +155,7 @@ extension ClusterViews {
         func links(of decision: Decision) -> [EventLinks.Link] {
             known(decision.links?.all ?? legacy.all(in: decision.text))
         }
-        var wanted = legacy.all(in: String(told.prefix(1_024))).placeholders
+        var wanted = legacy.all(in: String(text.prefix(1_024))).placeholders
         if let link = subject?.link { wanted[link.kind] = link.name }
         // What else a finding names changes while it lasts.
         let main = AlertState.placeholderKinds.first { wanted[$0] != nil }

@@ -47,7 +47,7 @@ extension String {
     func mentions(_ words: String) -> Bool {
         let (text, part) = (Array(utf8), Array(words.utf8))
         guard !part.isEmpty, text.count >= part.count else { return false }
-        func isOfName(_ index: Int) -> Bool {
+        func isNameByte(_ index: Int) -> Bool {
             guard text.indices.contains(index) else { return false }
             let byte = text[index]
             return byte >= 0x80 || UInt8(ascii: "0")...UInt8(ascii: "9") ~= byte
@@ -56,7 +56,7 @@ extension String {
         }
         return (0...text.count - part.count).contains { start in
             text[start] == part[0] && text[start..<start + part.count].elementsEqual(part)
-                && !isOfName(start - 1) && !isOfName(start + part.count)
+                && !isNameByte(start - 1) && !isNameByte(start + part.count)
         }
     }
 }
@@ -163,20 +163,20 @@ extension ClusterViews {
 
     /// The names of removed nodes, as far as the event log still has them.
     public var forgottenNodes: [NodeID: String] {
-        let told = controller.storedDecisions.filter {
+        let mentions = controller.storedDecisions.filter {
             $0.nodes.contains { controller.nodes[$0] == nil }
         }
-        return EventChanges(told, since: 0).names
+        return EventChanges(mentions, since: 0).names
     }
 
     /// Returns `name` unless it is too long: it is searched for in thousands of texts on the event
     /// loop.
     private func checked(
-        _ name: String, of thing: String, bytesMax: Int
+        _ name: String, of item: String, bytesMax: Int
     ) throws(DatabaseError) -> String {
         guard name.utf8.count <= bytesMax else {
             throw DatabaseError(
-                .refused, "there is no \(thing) with a name of more than \(bytesMax) bytes")
+                .refused, "there is no \(item) with a name of more than \(bytesMax) bytes")
         }
         return name
     }
@@ -241,7 +241,7 @@ extension ClusterViews {
         return table.flatMap { controller.tables[$0]?.name } == name
     }
 
-    // MARK: The story
+    // MARK: Entries
 
     /// Returns the matching entries of the event log. With `steps`, each decision is a separate
     /// entry.
@@ -250,7 +250,7 @@ extension ClusterViews {
         where isAsked: (UInt64) -> Bool
     ) -> [EventEntry] {
         let groups = subject.flatMap(groupsOfTable) ?? []
-        return EventEntry.list(annals(commands), steps: steps, root: root).filter { entry in
+        return EventEntry.list(datedEvents(commands), steps: steps, root: root).filter { entry in
             guard isAsked(entry.at) || entry.decisions.contains(where: { isAsked($0.at) }) else {
                 return false
             }
@@ -305,9 +305,9 @@ extension ClusterViews {
 extension EventEntry {
     /// Returns the entries in time order. `root` maps an operation to its top-level parent.
     public static func list(
-        _ annals: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
+        _ datedEvents: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
     ) -> [EventEntry] {
-        let (commands, decisions) = (annals.commands, annals.decisions)
+        let (commands, decisions) = (datedEvents.commands, datedEvents.decisions)
         var entries = commands.map { EventEntry(command: $0, decisions: []) }
         // For look-up only.
         var ofCommand: [UInt64: Int] = [:]

@@ -58,7 +58,7 @@ enum BackupCommands {
         Command(
             path: ["backup", "show"],
             summary: "show the backed-up metadata at a revision or point in time",
-            flags: BackupSource.flags + [BackupSource.momentFlag],
+            flags: BackupSource.flags + [BackupSource.recoveryPointFlag],
             examples: [
                 "backup show --from /var/backups/rangekeeper",
                 "backup show --from /var/backups/rangekeeper --at 2026-03-01T12:00:00Z",
@@ -134,7 +134,7 @@ enum BackupCommands {
     }
 
     private static func showBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let recoveryPoint = try invocation.moment()
+        let recoveryPoint = try invocation.metadataRecoveryPoint()
         if let source = try BackupSource(invocation) {
             let contents = try source.show(recoveryPoint, BackupJob.showProgress)
             ProgressLine.clear()

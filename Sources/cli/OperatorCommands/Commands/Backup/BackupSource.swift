@@ -21,7 +21,7 @@ struct BackupSource {
     /// An additional flag for the commands that read both backups.
     static let dataFlag = Flag.option(
         "data-from", "LOCATION", "the data backup, if it has its own destination (data-backup.to)")
-    static let momentFlag = Flag.option(
+    static let recoveryPointFlag = Flag.option(
         "at", "REVISION|TIME",
         "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"
     )
@@ -92,7 +92,7 @@ struct BackupSource {
 
 extension Invocation {
     /// Parses `--at` as a revision or time in the metadata backup. The default is the newest.
-    func moment() throws(Failure) -> BackupPoint {
+    func metadataRecoveryPoint() throws(Failure) -> BackupPoint {
         guard let text = string("at") else { return .newest }
         if let revision = UInt64(text) { return .revision(Revision(revision)) }
         if let date = Clock.date(text) {

@@ -61,7 +61,8 @@ struct ClusterRestore {
 
     private mutating func readMetadata(_ archive: BackupArchive) throws(Failure) {
         let time = request.at.flatMap { UInt64($0.trimmingPrefix("time:")) }
-        let point = if let time { BackupPoint.time(time) } else { try invocation.moment() }
+        let point =
+            if let time { BackupPoint.time(time) } else { try invocation.metadataRecoveryPoint() }
         let state: BackupState
         let metadata: InheritedMetadata
         do throws(Failure) {

@@ -39,7 +39,8 @@ enum RecoveryPointCommands {
             path: ["backup", "keep"],
             summary: "keep a recovery point beyond the retention period",
             flags: [
-                momentFlag, .option("note", "TEXT", "a reason, shown by kvctl backup points"),
+                recoveryPointFlag,
+                .option("note", "TEXT", "a reason, shown by kvctl backup points"),
                 .toggle(
                     "end",
                     "release the recovery point; pass --at as kvctl backup points shows it"),
@@ -58,7 +59,7 @@ enum RecoveryPointCommands {
                 """,
             positionals: [Positional(name: "TABLE")],
             flags: [
-                momentFlag, .option("as", "NAME", "name of the restored table"),
+                recoveryPointFlag, .option("as", "NAME", "name of the restored table"),
                 .option("from", "KEY", "first key to restore (inclusive)"),
                 .option("to", "KEY", "end of the key range (exclusive)"),
                 .toggle("dry-run", "show the plan without restoring"),
@@ -71,7 +72,7 @@ enum RecoveryPointCommands {
             ], run: restoreTable),
     ]
 
-    private static let momentFlag = Flag.option(
+    private static let recoveryPointFlag = Flag.option(
         "at", "TIME|SEQUENCER",
         "a time with its zone (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
     )

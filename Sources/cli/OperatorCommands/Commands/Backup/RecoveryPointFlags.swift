@@ -52,7 +52,7 @@ extension Invocation {
         if text.contains("."), let date = Clock.date(text) {
             return "time:\(UInt64(date.timeIntervalSince1970 * 1_000 + 0.5))"
         }
-        guard case .time(let time) = try? moment() else {
+        guard case .time(let time) = try? metadataRecoveryPoint() else {
             throw usage(
                 "--at takes a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), how long ago "
                     + "(10m), or a sequencer, not '\(text)'")

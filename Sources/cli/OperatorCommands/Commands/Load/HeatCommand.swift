@@ -80,7 +80,7 @@ struct HeatReport {
     /// The newest marks, at most one for each letter. Marks in the same cell share a letter.
     private let marks: [(letter: Character, mark: HeatView.Mark)]
     /// The highest rate per second in any cell.
-    private let greatest: Double
+    private let maxRate: Double
 
     /// `table` is the table that was requested, or nil for all tables.
     init(_ view: HeatView, table: String?) {
@@ -88,14 +88,14 @@ struct HeatReport {
         self.table = table
         columns = view.columns
         rows = view.rows
-        var places: [[Int?]] = []
+        var markedCells: [[Int?]] = []
         marks = view.marks.suffix(Self.letters.count).map { mark in
             let index = [mark.row.value, mark.column]
-            if !places.contains(index) { places.append(index) }
-            return (Self.letters[places.firstIndex(of: index) ?? 0], mark)
+            if !markedCells.contains(index) { markedCells.append(index) }
+            return (Self.letters[markedCells.firstIndex(of: index) ?? 0], mark)
         }
         let seconds = columns.map { Double($0.seconds) }
-        greatest =
+        maxRate =
             rows.flatMap { row in
                 zip(row.amounts, seconds).map { Self.rate($0, $1) }
             }.max() ?? 0
@@ -114,7 +114,8 @@ struct HeatReport {
     func lines(_ palette: Palette) -> [String] {
         let notes = view.notes.map { TextTable.plain($0) }
         guard !columns.isEmpty else {
-            return [isOfSlow ? emptyMessage : "no load was recorded in this period"] + notes
+            return [showsSlowRequests ? emptyMessage : "no load was recorded in this period"]
+                + notes
         }
         let labels = self.labels
         let width = TextTable.width(labels[0]) + 2
@@ -132,17 +133,19 @@ struct HeatReport {
         let scale = String(Self.scale.dropFirst())
         lines.append("")
         lines.append(
-            "\(scale)  up to \(amount(greatest)), each twice the one before\(unknownWords)")
+            "\(scale)  up to \(amount(maxRate)), each twice the one before\(noDataLegend)")
         return lines + notes + legend(palette)
     }
 
-    private var isOfSlow: Bool { view.by == "slow" }
+    private var showsSlowRequests: Bool { view.by == "slow" }
     private var client: String? { view.client.map(TextTable.plain) }
 
     /// The message for a heat map without rows.
     private var emptyMessage: String {
         let isConfined = table != nil || client != nil || view.node != nil
-        if isOfSlow { return "no \(isConfined ? "matching " : "")slow requests in this period" }
+        if showsSlowRequests {
+            return "no \(isConfined ? "matching " : "")slow requests in this period"
+        }
         return isConfined ? "no matching requests in this period" : "no requests in this period"
     }
 
@@ -157,7 +160,7 @@ struct HeatReport {
 
     private var title: String {
         let first = columns.first.map { time($0.at).day } ?? ""
-        let measure = isOfSlow ? "slow requests" : view.by
+        let measure = showsSlowRequests ? "slow requests" : view.by
         let what = "\(measure) of \(client.map { "\($0) to " } ?? "")\(table ?? "all tables")"
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
         return "\(what), a column is \(step); from \(first)"
@@ -180,8 +183,8 @@ struct HeatReport {
     // MARK: Rows
 
     private var labels: [String] {
-        let isOfPart = client != nil || view.node != nil
-        let rest = isOfSlow || isOfPart ? "(the rest)" : "(small tables)"
+        let isFiltered = client != nil || view.node != nil
+        let rest = showsSlowRequests || isFiltered ? "(the rest)" : "(small tables)"
         let cells = rows.map { row -> [String] in
             if table != nil, row.table.value == nil { return [rest, ""] }
             let start = row.start
@@ -229,11 +232,11 @@ struct HeatReport {
 
     /// Returns the index in `scale` of the character for `rate`.
     private func level(_ rate: Double) -> Int {
-        guard rate > 0, greatest > 0 else { return 0 }
-        return max(1, Self.scale.count - 1 - Int(log2(greatest / rate)))
+        guard rate > 0, maxRate > 0 else { return 0 }
+        return max(1, Self.scale.count - 1 - Int(log2(maxRate / rate)))
     }
 
-    private var unknownWords: String {
+    private var noDataLegend: String {
         columns.contains { $0.seconds == 0 } ? "; ?: no data" : ""
     }
 

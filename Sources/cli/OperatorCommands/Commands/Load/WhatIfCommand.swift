@@ -73,7 +73,7 @@ enum WhatIfCommand {
         return .ok
     }
 
-    // MARK: The question
+    // MARK: The scenario
 
     /// Builds the scenario from the flags, except `--lose` and `--fill`, which need the cluster.
     private static func readQuestion(_ invocation: Invocation) throws(Failure) -> Question {
@@ -207,7 +207,7 @@ enum WhatIfCommand {
                 : "there is no plan: " + refusals.joined(separator: "; "))
     }
 
-    // MARK: What came
+    // MARK: Comparison with the outcome
 
     private static func compare(
         _ file: String, _ invocation: Invocation

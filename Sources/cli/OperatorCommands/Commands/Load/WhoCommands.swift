@@ -94,7 +94,7 @@ enum WhoCommands {
 extension WhoReport {
     func lines(_ palette: Palette) -> [String] {
         guard !tables.isEmpty || responses?.errors ?? 0 > 0 else {
-            return ["no requests in the last minute"] + keyLines(palette) + troubleLines
+            return ["no requests in the last minute"] + keyLines(palette) + incidentLines
         }
         let figures: [TextTable.Column] = [
             .number("ROUTER TIME"), .number("NODE TIME"),
@@ -110,7 +110,7 @@ extension WhoReport {
         return ["over the last \(Quantity.duration(seconds: seconds))", summaryLine]
             + tableLines
             + [""] + clientLines + commandLines(palette) + keyLines(palette)
-            + troubleLines
+            + incidentLines
     }
 
     private func commandLines(_ palette: Palette) -> [String] {
@@ -169,7 +169,7 @@ extension WhoReport {
             + (without.isEmpty ? "" : " (latency and errors exclude \(without): older version)")
     }
 
-    private var troubleLines: [String] {
+    private var incidentLines: [String] {
         guard let responses, let last = responses.troubles.last else { return [] }
         let slow = Int(responses.troubles.reduce(0) { $0 + $1.slow })
         let errors = Int(responses.troubles.reduce(0) { $0 + $1.errors })
@@ -231,11 +231,11 @@ enum SlowReport {
             return "\n          \(Quantity.milliseconds(request.queueMillis.value)) in the router, "
                 + "\(Quantity.milliseconds(request.upstreamMillis.value)) at \(node)"
         }
-        let stays = tried.map { stay in
-            "\(Quantity.milliseconds(stay.tookMillis)) "
-                + (stay.node.value.map { "at \($0)" } ?? "waiting for an available node")
-                + (stay.reason.value.map { " (\($0))" } ?? "")
+        let attempts = tried.map { attempt in
+            "\(Quantity.milliseconds(attempt.tookMillis)) "
+                + (attempt.node.value.map { "at \($0)" } ?? "waiting for an available node")
+                + (attempt.reason.value.map { " (\($0))" } ?? "")
         }
-        return "\n          " + stays.joined(separator: ", then ")
+        return "\n          " + attempts.joined(separator: ", then ")
     }
 }

@@ -53,8 +53,8 @@ enum NodeScrubCommand {
         invocation.output.print(ScrubReport.json(name, disks)) { palette in
             ScrubReport.lines(disks, palette)
         }
-        let isWell = disks.allSatisfy { $0.state != .damaged && $0.state != .incomplete }
-        return isWell ? .ok : .failure
+        let hasPassed = disks.allSatisfy { $0.state != .damaged && $0.state != .incomplete }
+        return hasPassed ? .ok : .failure
     }
 }
 

@@ -57,7 +57,7 @@ enum MetadataRestoreCommands {
             path: ["metadata", "restore"],
             summary: "restore the metadata of lost controllers from a backup",
             details: targetDetails + otherRestores,
-            flags: BackupSource.flags + [BackupSource.momentFlag] + targetFlags,
+            flags: BackupSource.flags + [BackupSource.recoveryPointFlag] + targetFlags,
             examples: [
                 "metadata restore --from /var/backups/rangekeeper --into /var/lib/rangekeeper/controller "
                     + "--name c1 --peers c1=10.0.0.1:7300 --dry-run",
@@ -98,7 +98,7 @@ enum MetadataRestoreCommands {
             throw invocation.usage(
                 "--from is missing; if there is no backup, use kvctl metadata recover")
         }
-        let recoveryPoint = try invocation.moment()
+        let recoveryPoint = try invocation.metadataRecoveryPoint()
         let target = try RestoreTarget(invocation)
         ProgressLine.show("reading \(source.location)")
         let state = try failing(
@@ -153,11 +153,11 @@ enum MetadataRestoreCommands {
         try invocation.require(
             !queried.isEmpty, "no node addresses are known: pass some with --nodes")
         let isDry = invocation.has("dry-run")
-        let objection = try target.objection()
-        if let objection, !isDry { throw objection }
+        let refusal = try target.refusal()
+        if let refusal, !isDry { throw refusal }
         let census = NodeCensus.settled(
             queried, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
-        if census.lacksProof, census.inventories.isEmpty, older.isEmpty {
+        if census.hasAuthenticationFailures, census.inventories.isEmpty, older.isEmpty {
             throw Failure(.refused, "nothing is restored: \(missingCertificate)")
         }
         let clock = Clock.now
@@ -169,15 +169,16 @@ enum MetadataRestoreCommands {
         recovered.record(
             "damaged", damaged.map { $0 + "; this revision was rebuilt from other objects" })
         recovered.record("unsure", [doubt].compactMap(\.self))
-        recovered.record("refused", [objection?.message].compactMap { $0 })
-        if let lack = target.lack(of: recovered.security) {
-            let isClosed = recovered.security?.mode == .require
+        recovered.record("refused", [refusal?.message].compactMap { $0 })
+        if let warning = target.missingRootSecret(of: recovered.security) {
+            let isSecure = recovered.security?.mode == .require
             recovered.record(
-                isClosed ? "incomplete" : "unsure",
+                isSecure ? "incomplete" : "unsure",
                 [
-                    isClosed
-                        ? lack + "; until then the cluster would accept unauthenticated connections"
-                        : lack
+                    isSecure
+                        ? warning
+                            + "; until then the cluster would accept unauthenticated connections"
+                        : warning
                 ])
             recovered.takePlainText()
         }
@@ -212,7 +213,7 @@ enum MetadataRestoreCommands {
         }
         if mayWrite { return .ok }
         let reason =
-            if census.lacksProof, census.inventories.isEmpty {
+            if census.hasAuthenticationFailures, census.inventories.isEmpty {
                 missingCertificate
             } else if isRefused {
                 "the problems listed above prevent a safe restore"

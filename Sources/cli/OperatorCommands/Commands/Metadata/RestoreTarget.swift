@@ -52,7 +52,7 @@ struct RestoreTarget {
                 throw Failure(.refused, "the playground in \(playground) has no controller")
             }
             playgroundIdentity = playgroundDirectory.publicFile(state).identity
-            rootSecretCopy = playgroundDirectory.authority
+            rootSecretCopy = playgroundDirectory.rootSecretDirectory
             directory = first.data[0]
             name = first.name
             others = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.data[0]) }
@@ -104,7 +104,7 @@ struct RestoreTarget {
     private var security: String { directory + "/security" }
 
     /// Returns a warning if the target lacks the CA root secret, and so cannot issue certificates.
-    func lack(of state: SecurityState?) -> String? {
+    func missingRootSecret(of state: SecurityState?) -> String? {
         // An authority of the operator's own has no seal.
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
         let isKnown = [security, rootSecretCopy].compactMap(\.self).contains { path in
@@ -120,11 +120,11 @@ struct RestoreTarget {
 
     /// Returns why nothing may be written, or nil: the destination holds metadata or belongs to
     /// another user, or another controller still holds metadata and could become active.
-    func objection() throws(Failure) -> Failure? {
-        let beside = others.filter { Self.metadata(in: $0.data) != nil }
-        guard beside.isEmpty else {
-            let names = beside.map(\.name).joined(separator: ", ")
-            let directories = beside.map(\.data).joined(separator: ", ")
+    func refusal() throws(Failure) -> Failure? {
+        let occupied = others.filter { Self.metadata(in: $0.data) != nil }
+        guard occupied.isEmpty else {
+            let names = occupied.map(\.name).joined(separator: ", ")
+            let directories = occupied.map(\.data).joined(separator: ", ")
             return Failure(
                 .refused,
                 "\(names): metadata in \(directories) could make a second controller active; stop all "
@@ -161,7 +161,7 @@ struct RestoreTarget {
     /// Writes the records to etcd, or as the first member of a new metadata group. The identity
     /// file is written last, so that a crash leaves a directory that counts as empty.
     func write(_ recovered: RecoveredMetadata, clock: UInt64) throws(Failure) {
-        if let objection = try objection() { throw objection }
+        if let refusal = try refusal() { throw refusal }
         let state = RevisionedState(
             revision: recovered.revision, records: recovered.records, leases: [],
             leaseHighest: .none, now: .origin)

@@ -52,11 +52,13 @@ enum OperationReport {
             }
             lines.append(line)
         }
-        if let pace = pace(entry) { lines.append("  rate     \(pace.rate), \(pace.left)") }
+        if let copyRate = copyRate(entry) {
+            lines.append("  rate     \(copyRate.rate), \(copyRate.left)")
+        }
         if !entry.note.isEmpty {
-            let isOfBackup = ["backup", "verifyBackup", "backupData", "verifyData"]
+            let isBackup = ["backup", "verifyBackup", "backupData", "verifyData"]
                 .contains(entry.kind)
-            lines.append("  \(isOfBackup ? "now  " : "waits")    \(entry.note)")
+            lines.append("  \(isBackup ? "now  " : "waits")    \(entry.note)")
         }
         if !entry.outcome.isEmpty {
             lines.append((entry.finished ? "  outcome  " : "  so far   ") + entry.outcome)
@@ -72,7 +74,7 @@ enum OperationReport {
     }
 
     /// Returns texts such as `80.0 MiB/s` and `14 s left`, or nil unless a copy is running.
-    static func pace(_ entry: OperationView) -> (rate: String, left: String)? {
+    static func copyRate(_ entry: OperationView) -> (rate: String, left: String)? {
         guard let rate = entry.bytesPerSecond.value else { return nil }
         let left = entry.secondsLeft.value.map {
             "\(Quantity.duration(seconds: Double($0))) left"
@@ -142,8 +144,8 @@ enum OperationReport {
         let step = OperationRecord.Step.words(for: entry.step)
         if entry.finished { return step }
         if entry.paused { return "paused, \(step)" }
-        let isBack = entry.cancelled || entry.work?.turned == true
-        return isBack ? "rolling back, \(step)" : step
+        let isRollback = entry.cancelled || entry.work?.turned == true
+        return isRollback ? "rolling back, \(step)" : step
     }
 
     static func decisions(_ entries: [DecisionView], _ palette: Palette) -> [String] {

@@ -88,17 +88,18 @@ struct OperationWatch {
             total > 0
         {
             line += "  \(Quantity.bytes(done)) of \(Quantity.bytes(total))"
-            if Terminal.errorIsTTY, let text = pace(operation, isCopied: done >= total) {
+            if Terminal.errorIsTTY, let text = copyRate(operation, isCopied: done >= total) {
                 line += ", " + text
             }
         }
         if !operation.note.isEmpty { line += "  (\(operation.note))" }
-        var room = Self.barWidth
+        var freeColumns = Self.barWidth
         if Terminal.errorIsTTY {
             let taken = TextTable.width(head + line) + "[] ".count
-            room = min(room, Terminal.messageColumns - taken)
+            freeColumns = min(freeColumns, Terminal.messageColumns - taken)
         }
-        return head + (room < Self.barWidthMin ? "" : bar(percent, width: room)) + line
+        return head + (freeColumns < Self.barWidthMin ? "" : bar(percent, width: freeColumns))
+            + line
     }
 
     private func bar(_ percent: Int, width: Int) -> String {
@@ -109,14 +110,14 @@ struct OperationWatch {
 
     /// Returns the copy rate and time left, or why they are unknown. Nil if nothing is being
     /// copied.
-    private func pace(_ operation: OperationView, isCopied: Bool) -> String? {
+    private func copyRate(_ operation: OperationView, isCopied: Bool) -> String? {
         if operation.paused { return "paused" }
         let copies = [.copying, .catchingUp, .moving].contains(operation.knownStep)
         guard copies, !isCopied else { return nil }
         let isThrottled = operation.throttled == true
-        guard let pace = OperationReport.pace(operation) else {
+        guard let copyRate = OperationReport.copyRate(operation) else {
             return isThrottled ? "throttled" : "time left unknown"
         }
-        return "\(pace.rate), \(pace.left)" + (isThrottled ? ", throttled" : "")
+        return "\(copyRate.rate), \(copyRate.left)" + (isThrottled ? ", throttled" : "")
     }
 }

@@ -74,7 +74,7 @@ struct DaemonProcess: Codable, Hashable {
     }
 
     /// Whether the process has died, but some of its threads still hold its files open.
-    var isEnding: Bool { ProcessTable.isEnding(pid) }
+    var isExiting: Bool { ProcessTable.isExiting(pid) }
 
     /// Sends `signal`. Call `isRunning` just before, since the PID may have been reused.
     func signal(_ signal: Int32) { kill(pid, signal) }
@@ -89,7 +89,7 @@ enum ProcessTable {
         return isDead(fields) && !hasFurtherThreads(fields) ? nil : UInt64(fields[19])
     }
 
-    static func isEnding(_ pid: Int32) -> Bool {
+    static func isExiting(_ pid: Int32) -> Bool {
         status(pid).map { isDead($0) && hasFurtherThreads($0) } ?? false
     }
 

@@ -15,7 +15,7 @@ struct Playground {
     /// The seconds that a daemon gets to exit after SIGTERM, before it is killed.
     static let stopSeconds = 15.0
     /// The seconds that `playground start` waits for the cluster once the daemon itself is alive.
-    private static let clusterPatience = 15.0
+    private static let clusterWaitSeconds = 15.0
     private static let interruption = "interrupted while starting"
 
     init(_ directory: PlaygroundDirectory, _ state: PlaygroundState, _ signals: SignalWatch) {
@@ -42,9 +42,9 @@ struct Playground {
     }
 
     /// Waits for daemons that were just killed, since they seem to run while they hold their files.
-    func awaitEnding() throws(Failure) {
+    func awaitExits() throws(Failure) {
         let deadline = Deadline(seconds: 10)
-        while !deadline.hasPassed, state.processes.values.contains(where: \.isEnding) {
+        while !deadline.hasPassed, state.processes.values.contains(where: \.isExiting) {
             try signals.check(after: 10, Self.interruption)
         }
     }
@@ -87,11 +87,11 @@ struct Playground {
     /// Adds nodes to the plan and returns their names. The plan is saved when one of them starts.
     mutating func add(nodes count: Int, isSpare: Bool) throws(Failure) -> [String] {
         let former = Set(daemons.map(\.name))
-        guard state.plan.nodesNow + count <= PlaygroundPlan.nodesMax else {
+        guard state.plan.totalNodes + count <= PlaygroundPlan.nodesMax else {
             throw Failure(
                 .refused,
                 "a playground can have at most \(PlaygroundPlan.nodesMax) nodes, and this "
-                    + "one has \(state.plan.nodesNow)")
+                    + "one has \(state.plan.totalNodes)")
         }
         state.plan.added = (state.plan.added ?? []) + Array(repeating: isSpare, count: count)
         return daemons.map(\.name).filter { !former.contains($0) }
@@ -143,23 +143,25 @@ struct Playground {
                         asking: self.daemons.filter { $0.kind == .controller }),
                     to: "prometheus.yml", of: daemon)
             }
-            try admit(daemon)
+            try issueCertificate(daemon)
             state.processes[daemon.name] = try DaemonProcess.spawn(daemon)
             state.removedNodes?.removeAll { $0 == daemon.name }
             try directory.save(state)
-            if isNew, daemon.kind == .node { try awaitAdmission(of: daemon) }
+            if isNew, daemon.kind == .node { try awaitRegistration(of: daemon) }
         }
     }
 
     /// Issues the certificates of a daemon and of the playground's owner, if they are missing.
-    private func admit(_ daemon: DaemonPlan) throws(Failure) {
+    private func issueCertificate(_ daemon: DaemonPlan) throws(Failure) {
         guard let security = state.plan.security,
             [.controller, .node, .router].contains(daemon.kind)
         else { return }
         let authority = try PlaygroundCA(
-            of: daemons, copy: directory.authority, security)
-        try authority.admit(daemon)
-        if let own = directory.publicFile(state).identity { try authority.admitPerson(in: own) }
+            of: daemons, copy: directory.rootSecretDirectory, security)
+        try authority.issueCertificate(daemon)
+        if let own = directory.publicFile(state).identity {
+            try authority.issueOwnerCertificate(in: own)
+        }
     }
 
     /// Reissues the certificate of a secure playground's owner if the CA has changed since.
@@ -169,8 +171,8 @@ struct Playground {
             let own = directory.publicFile(state).identity, directory.ownershipRefusal == nil
         else { return }
         try PlaygroundCA(
-            of: directory.daemons(state), copy: directory.authority, security
-        ).admitPerson(in: own)
+            of: directory.daemons(state), copy: directory.rootSecretDirectory, security
+        ).issueOwnerCertificate(in: own)
     }
 
     /// Returns those of the stopped `daemons` that are nodes which the cluster has removed, and
@@ -208,7 +210,7 @@ struct Playground {
 
     /// Waits briefly for a new node to register, so that node-1 gets ID 1 and so on.
     /// `waitUntilReady` reports a node that is slow or dies.
-    private func awaitAdmission(of daemon: DaemonPlan) throws(Failure) {
+    private func awaitRegistration(of daemon: DaemonPlan) throws(Failure) {
         let deadline = Deadline(seconds: 2)
         while !deadline.hasPassed, isRunning(daemon) {
             let page = try? AdminPage.get("/readyz", from: daemon.admin, deadline: deadline)
@@ -221,7 +223,7 @@ struct Playground {
     /// if a daemon exits.
     mutating func waitUntilReady(_ daemons: [DaemonPlan], seconds: Double) throws(Failure) {
         let deadline = Deadline(seconds: seconds)
-        var readiness = ReadinessCheck(self, skipsForgotten: true)
+        var readiness = ReadinessCheck(self, skipsRemoved: true)
         while let obstacle = try obstacle(to: daemons, &readiness) {
             if deadline.hasPassed {
                 throw Failure(
@@ -231,7 +233,7 @@ struct Playground {
             }
             try signals.check(after: 50, Self.interruption)
         }
-        for name in readiness.forgotten?.sorted() ?? [] {
+        for name in readiness.removed?.sorted() ?? [] {
             Terminal.say("not waiting for \(name): it was removed from the cluster")
         }
     }
@@ -242,10 +244,10 @@ struct Playground {
         _ daemon: DaemonPlan, seconds: Double
     ) throws(Failure) -> String? {
         let deadline = Deadline(seconds: seconds)
-        let patience = Deadline(seconds: min(seconds, Self.clusterPatience))
+        let clusterDeadline = Deadline(seconds: min(seconds, Self.clusterWaitSeconds))
         var readiness = ReadinessCheck(self)
         while let obstacle = try obstacle(to: [daemon], &readiness) {
-            if obstacle.isOfCluster, patience.hasPassed, ReadinessCheck.isAlive(daemon) {
+            if obstacle.concernsCluster, clusterDeadline.hasPassed, ReadinessCheck.isAlive(daemon) {
                 return obstacle.reason
             }
             if deadline.hasPassed {

@@ -127,7 +127,7 @@ enum PlaygroundCommands {
                 directory, old ?? PlaygroundState(plan: requested), SignalWatch())
             if let prometheus = requested.prometheus { playground.use(prometheus) }
             try useBackups(of: requested, in: &playground)
-            try playground.awaitEnding()
+            try playground.awaitExits()
             let missing = playground.daemons.filter { !playground.isRunning($0) }
             // They may hold the operator's files, such as a CA root secret.
             let existing = directory.folders(playground.state)
@@ -226,7 +226,7 @@ enum PlaygroundCommands {
         try read("controllers", into: &plan.controllers, 1...PlaygroundPlan.controllersMax)
         if let metadata = invocation.string("metadata") {
             try invocation.require(
-                PlaygroundPlan.metadataForms.contains(metadata),
+                PlaygroundPlan.metadataBackends.contains(metadata),
                 "--metadata must be embedded or etcd, not \(metadata)")
             guard metadata != "etcd" || EtcdProgram.isInstalled else {
                 throw Failure(
@@ -272,7 +272,7 @@ enum PlaygroundCommands {
             invocation.has("open") ? nil : invocation.has("secure") ? .require : .accept
         let rules = invocation.string("rules")
         if invocation.has("with-prometheus") {
-            plan.prometheus = try .found(rulesIn: rules, binaries: binaries)
+            plan.prometheus = try .locate(rulesIn: rules, binaries: binaries)
         } else if rules != nil {
             throw invocation.usage("--rules requires --with-prometheus")
         }
@@ -364,7 +364,7 @@ enum PlaygroundCommands {
     private static func start(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let timeout = try invocation.seconds("timeout") ?? 60
         return try withDaemons(invocation) { (playground, daemons) throws(Failure) in
-            try playground.awaitEnding()
+            try playground.awaitExits()
             for daemon in daemons where playground.isRunning(daemon) {
                 Terminal.say("\(daemon.name) already runs")
             }

@@ -78,7 +78,7 @@ struct PlaygroundDirectory {
 
     /// The directory with kvctl's copy of the CA root secret, which survives wiping the
     /// controllers.
-    var authority: String { file("authority") }
+    var rootSecretDirectory: String { file("authority") }
 
     func daemons(_ state: PlaygroundState) -> [DaemonPlan] {
         state.plan.daemons(in: path, binaries: binaries)
@@ -140,9 +140,10 @@ struct PlaygroundDirectory {
 
     /// The playground's subdirectories that exist.
     func folders(_ state: PlaygroundState) -> [String] {
-        (daemons(state).map(\.home) + [file("logs"), file(Self.identityName), authority]).filter {
-            access($0, F_OK) == 0
-        }
+        (daemons(state).map(\.home) + [file("logs"), file(Self.identityName), rootSecretDirectory])
+            .filter {
+                access($0, F_OK) == 0
+            }
     }
 
     /// Removes what the playground made, and the directory itself when nothing else is in it.

@@ -37,7 +37,7 @@ struct PlaygroundPlan: Codable, Hashable {
     /// The version of the state file. Zones and added nodes need 2, since an older kvctl ignores
     /// them.
     var version: Int { zones == nil && added == nil ? 1 : 2 }
-    var nodesNow: Int { nodes + (added?.count ?? 0) }
+    var totalNodes: Int { nodes + (added?.count ?? 0) }
 
     /// The backup flags that nodes and controllers share.
     var backupArguments: [String] {
@@ -48,7 +48,7 @@ struct PlaygroundPlan: Codable, Hashable {
         return flags.flatMap { flag, value in value.map { [flag, $0] } ?? [] }
     }
 
-    static let metadataForms = ["embedded", "etcd"]
+    static let metadataBackends = ["embedded", "etcd"]
     static let routersMax = 9
     static let controllersMax = 5
     static let nodesMax = 100
@@ -220,8 +220,9 @@ enum EtcdProgram {
     /// The path of the executable, or just `etcd` if it is not installed.
     static var path: String {
         let search = getenv("PATH").map { String(cString: $0) } ?? ""
-        let places = search.split(separator: ":").map(String.init) + ["/usr/bin", "/usr/local/bin"]
-        return places.map { $0 + "/etcd" }.first { access($0, X_OK) == 0 } ?? "etcd"
+        let directories =
+            search.split(separator: ":").map(String.init) + ["/usr/bin", "/usr/local/bin"]
+        return directories.map { $0 + "/etcd" }.first { access($0, X_OK) == 0 } ?? "etcd"
     }
 
     static var isInstalled: Bool { access(path, X_OK) == 0 }

@@ -35,7 +35,7 @@ struct PlaygroundCA {
     private static let day: Int64 = 86_400
     private static let hosts = ["localhost", "127.0.0.1", "::1"]
 
-    private typealias Known = (seal: Bytes, state: SecurityState, signer: Signer)
+    private typealias Known = (rootSecret: Bytes, state: SecurityState, signer: Signer)
 
     /// `copy` is the directory in which kvctl keeps its own copy of the CA root secret.
     init(
@@ -59,8 +59,8 @@ struct PlaygroundCA {
                     + " secrets: move away all but the one to use")
         }
         (rootSecret, state, signer) =
-            known ?? Self.found(security, rootSecret: secrets.first ?? RootSecret.generate())
-        if kept != rootSecret { Self.keep(rootSecret, in: copy) }
+            known ?? Self.newState(security, rootSecret: secrets.first ?? RootSecret.generate())
+        if kept != rootSecret { Self.saveCopy(rootSecret, in: copy) }
     }
 
     /// Returns the newest security state of any controller or, if all were wiped, that of another
@@ -90,7 +90,7 @@ struct PlaygroundCA {
         return newest
     }
 
-    private static func found(_ security: PlaygroundSecurity, rootSecret: Bytes) -> Known {
+    private static func newState(_ security: PlaygroundSecurity, rootSecret: Bytes) -> Known {
         let signer = Signer(rootSecret: rootSecret, number: 1)
         let state = SecurityState(
             number: 1, mode: security.mode, dialsSecurely: true,
@@ -111,14 +111,14 @@ struct PlaygroundCA {
 
     /// Saves a copy of the CA root secret. Errors are ignored: it matters only if all controllers
     /// are wiped.
-    private static func keep(_ rootSecret: Bytes, in copy: String) {
+    private static func saveCopy(_ rootSecret: Bytes, in copy: String) {
         var content = SecurityDirectory.Content()
         content.rootSecret = rootSecret
         try? SecurityDirectory([copy]).write(content, [.seal])
     }
 
     /// Issues a key and certificate to a daemon that has none yet.
-    func admit(_ daemon: DaemonPlan) throws(Failure) {
+    func issueCertificate(_ daemon: DaemonPlan) throws(Failure) {
         let kind: Identity.Kind
         switch daemon.kind {
         case .controller: kind = .controller
@@ -142,7 +142,7 @@ struct PlaygroundCA {
 
     /// Issues the owner's certificate for kvctl and Redis clients, unless one from the current CA
     /// exists.
-    func admitPerson(in path: String) throws(Failure) {
+    func issueOwnerCertificate(in path: String) throws(Failure) {
         let known = try Self.content([path])
         guard
             known.chain.first?.isSigned(by: signer.certificate) != true

@@ -17,7 +17,7 @@ struct PrometheusPlan: Codable, Hashable {
     static func port(base: Int) -> Int { base + 2 * PlaygroundPlan.routersMax }
 
     /// Finds Prometheus on the PATH, and its rules in `directory` or else near `binaries`.
-    static func found(rulesIn directory: String?, binaries: String) throws(Failure) -> Self {
+    static func locate(rulesIn directory: String?, binaries: String) throws(Failure) -> Self {
         guard let binary = program() else {
             throw Failure(
                 .failure,

@@ -11,7 +11,7 @@ struct ReadinessCheck {
         var reason: String
         var daemon: DaemonPlan
         /// Whether the obstacle concerns the whole cluster rather than one daemon.
-        var isOfCluster = true
+        var concernsCluster = true
     }
 
     private let controllers: ControllerClient
@@ -22,10 +22,10 @@ struct ReadinessCheck {
     private(set) var nodeIDs: [String: Int] = [:]
 
     /// The removed nodes that the check has skipped. Nil if it waits for removed nodes too.
-    private(set) var forgotten: Set<String>?
+    private(set) var removed: Set<String>?
 
-    init(_ playground: Playground, skipsForgotten: Bool = false) {
-        forgotten = skipsForgotten ? [] : nil
+    init(_ playground: Playground, skipsRemoved: Bool = false) {
+        removed = skipsRemoved ? [] : nil
         all = playground.daemons
         groups = playground.state.plan.groups
         controller = all.filter { $0.kind == .controller }[0]
@@ -36,7 +36,7 @@ struct ReadinessCheck {
     mutating func obstacle(to daemons: [DaemonPlan]) -> Obstacle? {
         nodeIDs = [:]
         func own(_ daemon: DaemonPlan, _ reason: String) -> Obstacle {
-            Obstacle(reason: reason, daemon: daemon, isOfCluster: false)
+            Obstacle(reason: reason, daemon: daemon, concernsCluster: false)
         }
         for daemon in daemons where daemon.kind == .controller {
             let one = ControllerClient(addresses: [daemon.address], identity: controllers.identity)
@@ -94,10 +94,10 @@ struct ReadinessCheck {
 
     /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
     private mutating func isSkipped(_ name: String) -> Bool {
-        guard let forgotten else { return false }
-        if forgotten.contains(name) { return true }
+        guard let removed else { return false }
+        if removed.contains(name) { return true }
         guard hasLoggedRemoval(of: name) else { return false }
-        self.forgotten?.insert(name)
+        self.removed?.insert(name)
         return true
     }
 

@@ -104,7 +104,7 @@ enum SecurityCommands {
         let names = invocation.list("without")
         let request = API.RequireAuthentication(without: names)
         let plan = try settledStatus(cluster, planning: request)
-        let (clients, silent) = try unprovenClients(cluster)
+        let (clients, silent) = try unauthenticatedClients(cluster)
         let cutOff = SecurityReport.cutOff(plan.body, clients, silent: silent, Palette(invocation))
         guard !invocation.has("dry-run") else {
             var fields = plan.json.fields
@@ -153,7 +153,7 @@ enum SecurityCommands {
     }
 
     /// Unauthenticated clients of the last 24 h, and the routers that did not report theirs.
-    private static func unprovenClients(
+    private static func unauthenticatedClients(
         _ cluster: Cluster
     ) throws(Failure) -> (clients: [UnauthenticatedClient], silent: [String]) {
         struct Page: Decodable { var clients: [UnauthenticatedClient] }

@@ -73,19 +73,19 @@ struct NodesStatus {
     /// sees it.
     private var groups: [JSONValue] {
         let replicas = census.inventories.flatMap { inventory in
-            inventory.replicas.map { (node: inventory.node, holding: $0) }
+            inventory.replicas.map { (node: inventory.node, report: $0) }
         }
-        return Set(replicas.map(\.holding.group)).sorted().map { group in
-            let members = replicas.filter { $0.holding.group == group }
-            if members.contains(where: \.holding.isLeaderless) {
+        return Set(replicas.map(\.report.group)).sorted().map { group in
+            let members = replicas.filter { $0.report.group == group }
+            if members.contains(where: \.report.isLeaderless) {
                 return Self.leaderless(group, members)
             }
-            let leader = members.filter(\.holding.isServing).max {
-                $0.holding.term < $1.holding.term
+            let leader = members.filter(\.report.isServing).max {
+                $0.report.term < $1.report.term
             }
-            let (_, view) = leader ?? members.max { $0.holding.applied < $1.holding.applied }!
+            let (_, view) = leader ?? members.max { $0.report.applied < $1.report.applied }!
             let voters = view.voters.map { voter -> JSONValue in
-                let present = members.contains { $0.holding.replica == voter.replica }
+                let present = members.contains { $0.report.replica == voter.replica }
                 let name = nodes.first { $0.id == voter.node }?.name
                 return [
                     "node": .string(name ?? "node \(voter.node)"),
@@ -105,11 +105,11 @@ struct NodesStatus {
     /// Describes a group of quorum tables. Its replicas do not know each other, so some may be
     /// missing.
     private static func leaderless(
-        _ group: GroupID, _ members: [(node: Node, holding: ReplicaInventory)]
+        _ group: GroupID, _ members: [(node: Node, report: ReplicaInventory)]
     ) -> JSONValue {
         [
             "id": .count(group.rawValue),
-            "engine": .string("\(members[0].holding.engine)"),
+            "engine": .string("\(members[0].report.engine)"),
             "state": "active", "term": 0, "leader": .null, "leaderless": true,
             "replicas": .array(
                 members.map { node, inventory in

@@ -56,16 +56,16 @@ enum ToolCommands {
         let cluster = try Cluster(invocation)
         let status = try cluster.call(API.Status()).body
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
-        return inParallel(Cluster.daemons(in: status), atOnce: 16) { place in
+        return inParallel(Cluster.daemons(in: status), atOnce: 16) { daemon in
             let page = try? AdminPage.get(
-                "/", from: place.admin, identity: identity,
+                "/", from: daemon.admin, identity: identity,
                 deadline: Deadline(seconds: min(timeout, 2)))
             // `kvnode 0.1.0 (revision)`
             guard let page, page.status == 200,
                 let line = page.body.split(separator: "\n").first,
                 let space = line.firstIndex(of: " ")
-            else { return (place.name, nil) }
-            return (place.name, String(line[line.index(after: space)...]))
+            else { return (daemon.name, nil) }
+            return (daemon.name, String(line[line.index(after: space)...]))
         }
     }
 }

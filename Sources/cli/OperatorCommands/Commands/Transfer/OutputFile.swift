@@ -77,7 +77,7 @@ final class OutputFile {
     }
 
     /// Flushes everything to disk, so that another run can resume from `bytes`.
-    func settle() throws(Failure) {
+    func sync() throws(Failure) {
         guard !hasFailed else { throw Failure(.failure, "\(name) is incomplete") }
         try endPacking()
         guard target != nil else { return }
@@ -86,7 +86,7 @@ final class OutputFile {
 
     /// Flushes the file and renames it to its final path.
     func finish() throws(Failure) {
-        try settle()
+        try sync()
         guard let target else { return }
         guard rename(Self.partial(of: target), target) == 0 else { throw Self.failure(target) }
         let parent = target.lastIndex(of: "/").map { String(target[...$0]) } ?? "."

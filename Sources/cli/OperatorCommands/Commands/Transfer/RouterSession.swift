@@ -64,8 +64,9 @@ final class RouterSession {
             }
             // A router retries for about as long as its clients wait. Earlier commands must not take effect after
             // the next ones.
-            let isOnItsWay = router != nil && failure.code != .unhealthy
-            let pause = isOnItsWay ? Int(min(cluster.timeout, 60) * 1_000) : Self.pauseMilliseconds
+            let mayBeInFlight = router != nil && failure.code != .unhealthy
+            let pause =
+                mayBeInFlight ? Int(min(cluster.timeout, 60) * 1_000) : Self.pauseMilliseconds
             // The connection may have unread replies.
             router = nil
             let now = Deadline.now()

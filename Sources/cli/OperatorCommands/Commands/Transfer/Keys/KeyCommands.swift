@@ -107,7 +107,7 @@ enum KeyCommands {
     private static func restoreKeys(_ invocation: Invocation) throws(Failure) -> ExitCode {
         _ = try invocation.glob(invocation.positionals[0])
         let source = try backedUpKeys(invocation)
-        return try KeyTransfer(source, invocation).load(checksFirst: true) { source.moment }
+        return try KeyTransfer(source, invocation).load(checksFirst: true) { source.recoveryPoint }
     }
 
     private static func backedUpKeys(_ invocation: Invocation) throws(Failure) -> BackedUpKeys {

@@ -68,7 +68,7 @@ final class BackedUpKeys: KeySource {
     private let database: DatabaseID
     private let at: String
     /// The recovery point as a sequencer, or the name of a flush or drop. The first read fixes it, since `at` may be relative.
-    private(set) var moment: String?
+    private(set) var recoveryPoint: String?
 
     init(matching pattern: String, in database: DatabaseID, at: String, _ cluster: Cluster) {
         self.database = database
@@ -78,23 +78,23 @@ final class BackedUpKeys: KeySource {
     }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
-        var request = API.OpenKeyRead(pattern: pattern, at: moment ?? at)
+        var request = API.OpenKeyRead(pattern: pattern, at: recoveryPoint ?? at)
         request.streamCounters = true
         if database != .zero { request.database = Int(database.number) }
         let opened = try cluster.call(request).body
-        var isFirstRead = moment == nil
+        var isFirstRead = recoveryPoint == nil
         if opened.isRestricted, isFirstRead {
             Terminal.say(KeyTransfer.restrictionNote)
         }
-        moment = opened.moment
+        recoveryPoint = opened.moment
         var reader = KeyFileReader()
         var pauseMilliseconds = 0
         let signals = SignalWatch()
         while !signals.waitForStop(milliseconds: pauseMilliseconds) {
             let page = try cluster.call(API.NextKeyPage()).body
-            if let deletion = page.deletion, deletion != moment {
+            if let deletion = page.deletion, deletion != recoveryPoint {
                 Terminal.say("recovery point: \(DataBackupReport.describe(deletion))")
-                moment = deletion
+                recoveryPoint = deletion
             }
             if let deletion = page.deletion, exchange(&isFirstRead, with: false) {
                 EarlierFlush.warn(of: database.tableName, before: deletion, cluster)

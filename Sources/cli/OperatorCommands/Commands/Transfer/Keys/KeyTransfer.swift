@@ -76,12 +76,13 @@ struct KeyTransfer {
 
     /// Writes all keys to the cluster, after a dry run if `checksFirst` is set. `recoveryPoint`
     /// returns that of the source, if it is a backup.
-    func load(checksFirst: Bool, moment: () -> String?) throws(Failure) -> ExitCode {
+    func load(checksFirst: Bool, recoveryPoint: () -> String?) throws(Failure) -> ExitCode {
         let connection = try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase())
         func run(isDryRun: Bool) throws(Failure) -> (Pass, KeyLoader.Counts) {
-            let (pass, counts) = try write(to: connection, isDryRun: isDryRun, moment: moment)
+            let (pass, counts) = try write(
+                to: connection, isDryRun: isDryRun, recoveryPoint: recoveryPoint)
             // An empty file is a valid export, but a pattern that selects nothing is probably a mistake.
-            let isRestore = moment() != nil
+            let isRestore = recoveryPoint() != nil
             if pass.keys == 0, pass.omitted.isEmpty, isRestore || invocation.has("match") {
                 guard isRestore else {
                     throw Failure(.refused, "no key in the input matches --match")
@@ -98,7 +99,7 @@ struct KeyTransfer {
         let (pass, counts) = try run(isDryRun: isDryRun)
         for line in counts.keptNames.lines("kept") { Terminal.say(line) }
         var json = Self.json(counts)
-        json["moment"] = moment().map(JSONValue.string)
+        json["moment"] = recoveryPoint().map(JSONValue.string)
         let lead = (isDryRun ? "dry run, " : "") + Quantity.of(pass.keys, "key")
         report(pass, "\(lead): \(Self.text(counts))", json)
         return pass.exitCode
@@ -106,7 +107,7 @@ struct KeyTransfer {
 
     /// Reads the source once, and writes its keys or checks that they could be written.
     func write(
-        to connection: KeyspaceConnection, isDryRun: Bool, moment: () -> String? = { nil }
+        to connection: KeyspaceConnection, isDryRun: Bool, recoveryPoint: () -> String? = { nil }
     ) throws(Failure) -> (Pass, KeyLoader.Counts) {
         let loader = try KeyLoader(
             connection, prefix: Bytes((invocation.string("prefix") ?? "").utf8),
@@ -118,7 +119,8 @@ struct KeyTransfer {
             try loader.flush()
             return (pass, loader.counts)
         } catch {
-            let state = isDryRun ? "nothing was written" : Self.progress(of: loader, moment())
+            let state =
+                isDryRun ? "nothing was written" : Self.progress(of: loader, recoveryPoint())
             throw Failure(error.code, "\(error.message)\n\(state)")
         }
     }
@@ -188,11 +190,12 @@ struct KeyTransfer {
         return "\(text); \(Quantity.of(counts.expiredFields, "hash field")) expired"
     }
 
-    private static func progress(of loader: KeyLoader, _ moment: String?) -> String {
+    private static func progress(of loader: KeyLoader, _ recoveryPoint: String?) -> String {
         var lines = ["keys so far: \(text(loader.counts))"]
         if let key = loader.unfinished { lines.append(Failure(key: key, "partly written").message) }
         lines.append(
-            "to write the rest, run the command again" + (moment.map { " with --at \($0)" } ?? ""))
+            "to write the rest, run the command again"
+                + (recoveryPoint.map { " with --at \($0)" } ?? ""))
         return lines.joined(separator: "\n")
     }
 }

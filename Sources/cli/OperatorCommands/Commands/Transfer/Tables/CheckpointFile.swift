@@ -32,19 +32,19 @@ struct ExportCheckpoint: Codable {
 }
 
 /// A checkpoint stored as JSON.
-struct CheckpointFile<Note: Codable> {
+struct CheckpointFile<Checkpoint: Codable> {
     let path: String
 
     /// Returns the checkpoint, or nil if the file is missing or invalid.
-    func read() -> Note? {
+    func read() -> Checkpoint? {
         FileManager.default.contents(atPath: path).flatMap {
-            try? JSONDecoder().decode(Note.self, from: $0)
+            try? JSONDecoder().decode(Checkpoint.self, from: $0)
         }
     }
 
     /// Replaces the file atomically. Returns false if it cannot be written.
-    func write(_ note: Note) -> Bool {
-        guard let data = try? JSONEncoder().encode(note) else { return false }
+    func write(_ checkpoint: Checkpoint) -> Bool {
+        guard let data = try? JSONEncoder().encode(checkpoint) else { return false }
         return (try? data.write(to: URL(fileURLWithPath: path), options: .atomic)) != nil
     }
 

@@ -194,12 +194,12 @@ extension Invocation {
         options.quoting = choice("quoting")
         options.isForSpreadsheet = has("spreadsheet")
         options.columns = try columns(hasHeader: options.hasHeader)
-        options.keyForm = choice("key-as") ?? .mixed
-        options.valueForm = choice("value-as") ?? .mixed
+        options.keyEncoding = choice("key-as") ?? .mixed
+        options.valueEncoding = choice("value-as") ?? .mixed
         options.separator = try separator()
         options.encoding = choice("encoding")
         options.trims = has("trim")
-        options.takesShortRows = has("short-rows")
+        options.allowsShortRows = has("short-rows")
         options.quotedBreaks = choice("line-breaks")
         return options
     }

@@ -27,8 +27,8 @@ struct TableExport {
         writer = RecordFileWriter(
             invocation.choice("format") ?? destination.kind.format ?? .csv,
             columns: try invocation.columns(),
-            keyForm: invocation.choice("key-as") ?? .mixed,
-            valueForm: invocation.choice("value-as") ?? .mixed,
+            keyEncoding: invocation.choice("key-as") ?? .mixed,
+            valueEncoding: invocation.choice("value-as") ?? .mixed,
             isForSpreadsheet: invocation.has("spreadsheet"))
         guard writer.format != .jsonl || !writer.isForSpreadsheet else {
             throw invocation.usage("--spreadsheet applies only to CSV and TSV")
@@ -110,7 +110,7 @@ struct TableExport {
             guard try file.write(mark + writer.header()) else { return false }
         }
         while true {
-            let page = try nextPage(behind: cursor)
+            let page = try nextPage(at: cursor)
             var text: Bytes = []
             for record in page.records {
                 guard writer.append(record, to: &text) else {
@@ -147,7 +147,7 @@ struct TableExport {
 
     /// Reads the page at `cursor`, and returns the cursor of the next, which is empty at the end.
     private mutating func nextPage(
-        behind cursor: Bytes
+        at cursor: Bytes
     ) throws(Failure) -> (records: [FileRecord], cursor: Bytes) {
         let command = RecordPage.command(
             table: connection.table, from: invocation.string("from"), to: invocation.string("to"),
@@ -230,7 +230,7 @@ struct TableExport {
 
     private mutating func saveCheckpoint() throws(Failure) {
         guard let checkpointFile else { return }
-        try file.settle()
+        try file.sync()
         checkpoint.bytes = file.bytes
         checkpoint.warnings = warnings
         // Without a checkpoint the next export starts over.

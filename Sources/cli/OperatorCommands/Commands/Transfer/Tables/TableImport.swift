@@ -136,7 +136,7 @@ struct TableImport {
     }
 
     mutating func run() throws(Failure) -> ExitCode {
-        let earlier = earlierMark()
+        let earlier = earlierCheckpoint()
         let isDryRun = invocation.has("dry-run")
         // A real run finds out with its first write.
         if isDryRun { try connection.checkWritePermission() }
@@ -187,7 +187,7 @@ struct TableImport {
     // MARK: Validation
 
     /// Returns the position that an earlier import of this file into this table has reached.
-    private mutating func earlierMark() -> ReadCheckpoint {
+    private mutating func earlierCheckpoint() -> ReadCheckpoint {
         guard !invocation.has("restart"), let found = checkpointFile?.read(),
             found.cluster == cluster,
             found.table == connection.number

@@ -8,7 +8,7 @@ import Testing
 @testable import ClusterReports
 @testable import ControllerCore
 
-@Suite struct StoryTests {
+@Suite struct TimelineTests {
     private func command(_ number: UInt64, _ verb: String) -> AuditedCommandView {
         AuditedCommandView(
             number: number, at: number * 10, caller: "anna@laptop", proven: Nullable(nil),
@@ -28,7 +28,7 @@ import Testing
     }
 
     private func list(steps: Bool) -> [EventEntry] {
-        let annals = DatedEvents(
+        let datedEvents = DatedEvents(
             [
                 decision(1, at: 5), decision(2, at: 11, cause: 1),
                 // An operation that somebody asked for, and one that is part of it.
@@ -38,7 +38,9 @@ import Testing
                 decision(6, at: 70, cause: 5, .relief), decision(7, at: 80, operation: 9),
             ], [command(1, "config.set"), command(3, "drain"), command(5, "table.create")], now: 100
         )
-        return EventEntry.list(annals, steps: steps) { $0 == OperationID(8) ? OperationID(7) : $0 }
+        return EventEntry.list(datedEvents, steps: steps) {
+            $0 == OperationID(8) ? OperationID(7) : $0
+        }
     }
 
     @Test func aCommandIsToldWithWhatItChanged() {
@@ -55,10 +57,10 @@ import Testing
         let ahead: UInt64 = 86_400_000
         var late = command(2, "drain")
         late.at += ahead
-        let annals = DatedEvents(
+        let datedEvents = DatedEvents(
             [decision(1, at: 15), decision(2, at: 25 + ahead, cause: 2), decision(3, at: 35)],
             [command(1, "config.set"), late], now: now)
-        let entries = EventEntry.list(annals, steps: false) { $0 }
+        let entries = EventEntry.list(datedEvents, steps: false) { $0 }
         #expect(entries.map(\.at) == [10, 15, 35, 35])
         #expect(entries.map { $0.decisions.map(\.number) } == [[], [1], [2], [3]])
     }
@@ -72,22 +74,22 @@ import Testing
 
     @Test func neitherLeadersNorAClockThatWasNeverSetDateOthersBack() {
         let now: UInt64 = 1_800_000_000_000
-        let annals = DatedEvents(
+        let datedEvents = DatedEvents(
             [
                 decision(1, at: now - 20), decision(2, at: now - 25, .leaders),
                 decision(3, at: now - 10), decision(4, at: 7), decision(5, at: now - 5),
             ], [], now: now)
-        #expect(annals.decisions.map { now - $0.at } == [20, 25, 10, 10, 5])
+        #expect(datedEvents.decisions.map { now - $0.at } == [20, 25, 10, 10, 5])
     }
 
     /// `acts`: the controller with that clock still does.
     @Test(arguments: [false, true]) func aSlowClockLeavesTheTimesOfOthers(acts: Bool) {
         let hour: UInt64 = 3_600_000
         let hours: [UInt64] = Array(100..<124) + (acts ? [111] : [111, 125])
-        let annals = DatedEvents(
+        let datedEvents = DatedEvents(
             hours.map { decision($0, at: $0 * hour) }, [], now: (acts ? 112 : 126) * hour)
         let wanted: [UInt64] = Array(100..<124) + (acts ? [123] : [123, 125])
-        #expect(annals.decisions.map { $0.at / hour } == wanted)
+        #expect(datedEvents.decisions.map { $0.at / hour } == wanted)
     }
 
     @Test func belowLevelThreeLeadersAreKnownByTheirWords() {
