@@ -116,7 +116,7 @@ struct JSONScanner {
     private mutating func skipWord() throws(Stop) {
         let start = position
         while position < text.count, Self.isWordByte(text[position]) { position += 1 }
-        // It may go on.
+        // The word may continue in the next piece.
         guard position < text.count || isLast else { throw .needsMore }
         let word = String(decoding: text[start..<position], as: UTF8.self)
         let isNumber = (word.first?.isNumber == true || word.first == "-") && Double(word) != nil

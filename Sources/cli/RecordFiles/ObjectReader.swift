@@ -28,7 +28,7 @@ struct ObjectReader {
             !JSONScanner.isSpace($0) && ($0 != UInt8(ascii: ",") || state == .beginning)
         }
         guard let start, start == position else {
-            // A line feed may belong to what ends `text`.
+            // A final CR may be the first half of a CR LF.
             let isWhole = isLast || text.last != 0x0D
             let end = start ?? (isWhole ? text.count : text.count - 1)
             guard end > position else { return .needsMore }
@@ -89,7 +89,7 @@ struct ObjectReader {
             }
         }
         let (key, value) = (try field(0), try field(1))
-        // A record that stays may have no field for it.
+        // A record without a TTL may omit the field.
         var deadline: FieldReading.Field?
         if names.count > 2, let member = found.members[2] {
             if case .null = member.value {} else { deadline = try field(2) }

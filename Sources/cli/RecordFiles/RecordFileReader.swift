@@ -1,4 +1,4 @@
-// Reads the records of a file that comes in pieces, and holds no more of it than a piece and one record.
+// Reads the records of a file in pieces, holding at most one piece and one record.
 
 import KVBase
 

@@ -1,4 +1,4 @@
-// Writes records so that `RecordFileReader` brings them back as they were, and spreadsheets show them.
+// Writes records in a form that `RecordFileReader` and spreadsheets read back unchanged.
 
 import KVBase
 

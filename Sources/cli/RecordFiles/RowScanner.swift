@@ -1,5 +1,5 @@
-// Rows of CSV and TSV (RFC 4180), where they lie. More than the RFC: any separator, any end of line, and
-// quotes in the middle of a field that does not begin with one, which stand for themselves.
+// Scans rows of CSV and TSV in place. Beyond RFC 4180, it accepts any separator and line ending,
+// and takes quotes within an unquoted field literally.
 
 import KVBase
 
@@ -173,7 +173,7 @@ struct RowScanner {
         guard let position = (start..<text.count).first(where: { isLineEnd(text, $0) }) else {
             return isLast ? text.count : nil
         }
-        // A line feed may belong to what ends `text`.
+        // A final CR may be the first half of a CR LF.
         let isWhole = isLast || position + 1 < text.count || text[position] == lineFeed
         return isWhole ? position + 1 : nil
     }

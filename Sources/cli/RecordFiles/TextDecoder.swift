@@ -1,4 +1,4 @@
-// What a file was saved in, and its text as UTF-8.
+// Detects the character encoding of a file, and converts its text to UTF-8.
 
 import KVBase
 

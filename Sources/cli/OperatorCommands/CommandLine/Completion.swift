@@ -1,4 +1,4 @@
-// Completion: the shells ask `kvctl __complete WORD...` for what may stand in place of the last word.
+// Shell completion. Shells run `kvctl __complete WORD...` to complete the last word.
 
 import AdminAPI
 import OperatorClient

@@ -1,4 +1,4 @@
-// How a command ends: the exit codes scripts rely on, and a message for a person.
+// The exit codes that scripts rely on, and the error that ends a command.
 
 import Glibc
 import KVBase

@@ -73,7 +73,7 @@ struct NodeCensus {
         for _ in 0..<roundsMax {
             usleep(500_000)
             let before = census.fingerprint
-            // Never two of them: each may be as large as the map of the cluster, several times.
+            // The old inventories are freed first, since each is as large as the cluster map.
             census.inventories = []
             census = NodeCensus(addresses, as: identity, timeout: timeout)
             if census.fingerprint == before { break }

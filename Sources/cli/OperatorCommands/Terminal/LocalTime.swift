@@ -43,7 +43,7 @@ struct LocalTime {
             return isPast ? now - min(now, time_t(distance)) : now + time_t(distance)
         }
         if let date = try? Date(text, strategy: .iso8601) {
-            // That takes the 30th of February for a day of March.
+            // Foundation would read the 30th of February as a day in March.
             guard resolve("\(text.prefix(10)) 23:00", now, isPast: isPast) != nil else {
                 return nil
             }

@@ -1,4 +1,4 @@
-// Passwords come from a terminal, a file or standard input: never from the command line, where others read them.
+// Reads passwords. They are never arguments, which other users could read.
 
 import Glibc
 import KVBase
@@ -34,7 +34,7 @@ enum PasswordInput {
         guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
             throw Failure(.refused, "the password is saved as UTF-16: save it as UTF-8")
         }
-        // As editors and shells of Windows save it.
+        // Windows editors and shells add a byte order mark and CR LF.
         if bytes.starts(with: byteOrderMark) { bytes.removeFirst(byteOrderMark.count) }
         if bytes.last == 0x0A { bytes.removeLast() }
         if bytes.last == 0x0D { bytes.removeLast() }

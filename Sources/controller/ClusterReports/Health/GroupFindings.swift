@@ -127,7 +127,6 @@ extension ClusterViews {
     }
 
     private func advice(toServe group: GroupStatus) -> String {
-        func names(_ nodes: [NodeID]) -> String { nodes.map(nodeName).joined(separator: ", ") }
         let hosts = group.record.placements.map(\.node)
         let wiped = hosts.filter { controller.nodes[$0]?.wasWiped == true }
         let away = hosts.filter { controller.nodes[$0]?.isLive != true && !wiped.contains($0) }
@@ -138,11 +137,11 @@ extension ClusterViews {
         let recover = "kvctl group unsafe-recover \(group.record.id)"
         if !lacking.isEmpty {
             return
-                "writes are missing on \(names(lacking)), possibly because a disk was restored from an older copy: "
+                "writes are missing on \(nodeNames(lacking)), possibly because a disk was restored from an older copy: "
                 + "\(start)if no node has them any more: \(recover)"
         }
         if 2 * wiped.count >= hosts.count {
-            return "\(names(wiped)) came back empty, so no majority is left: \(start)"
+            return "\(nodeNames(wiped)) came back empty, so no majority is left: \(start)"
                 + "only if that data is lost for good: \(recover)"
         }
         if away.isEmpty {
@@ -150,7 +149,7 @@ extension ClusterViews {
                 ? "an election is in progress: retry in a second"
                 : "it is being created: retry in a second"
         }
-        return "start \(names(away))"
+        return "start \(nodeNames(away))"
             + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(recover)")
     }
 

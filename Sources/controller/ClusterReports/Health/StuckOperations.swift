@@ -1,4 +1,4 @@
-// Describes operations to `StuckOperationCheck`, and words its results.
+// Describes operations to `StuckOperationCheck`, and turns its results into findings.
 
 import AdminAPI
 import ControllerCore

@@ -1,4 +1,4 @@
-// Where the load is.
+// The load of tables, groups and shards, for `kvctl load top`.
 
 import AdminAPI
 import ControllerCore

@@ -1,4 +1,4 @@
-// What requests would do, and what that rests on.
+// The plans of dry runs, and the cluster state on which each is based.
 
 import AdminAPI
 import ControllerCore
@@ -210,19 +210,14 @@ extension ClusterViews {
     private func document(_ plan: QuorumRecoveryPlan) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue, node: nodeName(plan.chosen.node))
         let basis = basis(of: plan.group, withLeader: true)
-        func names(_ replicas: [QuorumRecoveryPlan.Replica]) -> String {
-            replicas.map { nodeName($0.member.node) }.joined(separator: ", ")
-        }
-        let lost = names(plan.replicas.filter { !$0.isLeft && !$0.isLacking })
-        let lacking = names(plan.replicas.filter(\.isLacking))
+        let lost = nodeNames(
+            plan.replicas.filter { !$0.isLeft && !$0.isLacking }.map(\.member.node))
+        let lacking = nodeNames(plan.replicas.filter(\.isLacking).map(\.member.node))
         let entries = plan.replicas.map { replica in
             let state = replica.isLeft ? "left" : replica.isLacking ? "writes missing" : "lost"
             return "\(nodeName(replica.member.node)) (\(state)): "
                 + (replica.lastIndex.map { "entry \($0)" } ?? "not known")
         }
-        let caution =
-            "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
-            + "the writes that it accepts will be lost"
         let loss =
             plan.lostEntries > 0
             ? "\(plan.lostEntries) known entries, and any later ones"
@@ -235,7 +230,7 @@ extension ClusterViews {
             summary:
                 "recovers group \(plan.group) from its replica on \(nodeName(plan.chosen.node))",
             grounds: "the logs end at " + entries.joined(separator: ", "),
-            steps: (lost.isEmpty ? [] : [caution]) + [
+            steps: (lost.isEmpty ? [] : [Self.caution(lost)]) + [
                 "the group loses the writes that "
                     + (lost.isEmpty ? "this replica lacks" : "only \(lost) had") + ": \(loss)",
                 "shards that were created, split, merged or moved in the lost entries "
@@ -251,18 +246,15 @@ extension ClusterViews {
     private func document(_ plan: OwnerLoss) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue)
         let basis = basis(of: plan.group, withLeader: false)
-        func names(_ placements: [Placement]) -> String {
-            placements.map { nodeName($0.node) }.joined(separator: ", ")
-        }
-        let lost = names(plan.lost)
+        let lost = nodeNames(plan.lost.map(\.node))
         return PlanDocument(
             request: call, basis: basis,
             madeAt: wallClock,
-            summary: "recovers group \(plan.group) from its replicas on \(names(plan.left))",
+            summary:
+                "recovers group \(plan.group) from its replicas on \(nodeNames(plan.left.map(\.node)))",
             grounds: "\(lost) \(plan.lost.count == 1 ? "is" : "are") lost",
             steps: [
-                "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
-                    + "the writes that it accepts will be lost",
+                Self.caution(lost),
                 plan.tables.isEmpty
                     ? "no acknowledged write is lost: each has a surviving replica"
                     : "writes that only \(lost) had are lost in the tables "
@@ -271,6 +263,11 @@ extension ClusterViews {
                     + "group lacks",
                 "repair adds replicas until the group reaches its replication factor",
             ], pause: "none: reads and writes of the group fail until then", bytes: 0, seconds: 0)
+    }
+
+    private static func caution(_ lost: String) -> String {
+        "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
+            + "the writes that it accepts will be lost"
     }
 
     // MARK: Records

@@ -1,4 +1,4 @@
-// The plan of evening out the cluster.
+// The plan of `kvctl cluster rebalance`.
 
 import AdminAPI
 import ControllerCore

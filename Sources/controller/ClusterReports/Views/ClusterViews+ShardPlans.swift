@@ -86,8 +86,7 @@ extension ClusterViews {
         let work = plan.work
         var steps: [String] = []
         if !plan.formsOn.isEmpty {
-            let nodes = plan.formsOn.map { nodeName($0.node) }.joined(separator: ", ")
-            steps.append("a group is formed on \(nodes)")
+            steps.append("a group is formed on \(nodeNames(plan.formsOn.map(\.node)))")
         }
         if work.cut != nil {
             steps.append("group \(plan.shard.group) splits the shard; no record moves")

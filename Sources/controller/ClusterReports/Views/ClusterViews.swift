@@ -213,6 +213,8 @@ public struct ClusterViews {
         controller.nodes[node]?.record.name ?? "node \(node) (removed)"
     }
 
+    func nodeNames(_ nodes: [NodeID]) -> String { nodes.map(nodeName).joined(separator: ", ") }
+
     func state(_ report: ReplicaReport?, _ placement: Placement) -> String {
         guard let node = controller.nodes[placement.node], node.isLive, node.hasReported else {
             return "unreachable"

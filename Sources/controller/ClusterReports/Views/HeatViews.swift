@@ -1,4 +1,4 @@
-// The history of load as operators see it, with what was decided about its keys.
+// The load history as a heat map, with the controller's decisions marked on it.
 
 import AdminAPI
 import ControllerCore

@@ -1,4 +1,4 @@
-// The page of a finding or an alert, taken apart.
+// Parses the Markdown runbook of a finding or an alert.
 
 import AdminAPI
 import KVBase

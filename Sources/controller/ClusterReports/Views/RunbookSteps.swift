@@ -1,4 +1,4 @@
-// The steps of a runbook: which of its commands are done and which is next, by how the cluster is.
+// Derives from the cluster's state which commands of a runbook are done, and which is next.
 
 import AdminAPI
 import ControllerCore
@@ -87,9 +87,9 @@ extension StepView {
     init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
         var (standing, isCalledFor) = (standing, isCalledFor)
         switch step {
-        // It takes back a step, after which the alert usually ends.
+        // This undoes an earlier step, by which time the alert has usually ended.
         case .endMaintenance: isCalledFor = true
-        // The node need never have had one.
+        // The node may never have had a replica of this group.
         case .replaceReplica where standing == .done && isFound && !isCalledFor:
             standing = .needless("the current finding is not about that node")
         default: break
@@ -115,7 +115,7 @@ extension ClusterViews {
         switch step {
         case .replace(let name):
             guard let node = node(named: name), node.replicas > 0 else { return .done }
-            // An alert may be about one that only Prometheus has lost.
+            // An alert may concern a healthy node that only Prometheus cannot reach.
             let isHealthy = node.isLive && !node.isDegraded
             return evacuationProgress(node)
                 ?? (isHealthy ? .needless("\(name) is up and healthy") : progressOfLost(node))

@@ -143,7 +143,7 @@ extension ClusterViews {
         of code: String, about subject: EventSubject?, told text: String, findings: [Finding]
     ) -> AlertState {
         let decisions = controller.storedDecisions
-        // A page stays with its node when the last step has forgotten it.
+        // Removed nodes count, so that the runbook still applies after its last step.
         let legacy = LegacyLinks(
             nodes: Set(controller.nodes.elements.map(\.record.name))
                 .union(forgottenNodes.values),
@@ -157,7 +157,7 @@ extension ClusterViews {
         }
         var wanted = legacy.all(in: String(text.prefix(1_024))).placeholders
         if let link = subject?.link { wanted[link.kind] = link.name }
-        // What else a finding names changes while it lasts.
+        // Only the main subject is compared, since the others change while a finding lasts.
         let main = AlertState.placeholderKinds.first { wanted[$0] != nil }
         func isMeant(_ links: [EventLinks.Link]) -> Bool {
             guard let main, let name = wanted[main] else { return true }

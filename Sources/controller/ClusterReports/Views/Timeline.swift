@@ -118,7 +118,7 @@ public struct EventWording {
             ]
         }
         let joined = texts.joined(separator: " ")
-        // By the tables of Unicode it takes many times as long.
+        // ASCII is lowercased directly, because Unicode case mapping is many times slower.
         let text =
             words.joined().allSatisfy { $0 < 0x80 }
             ? Bytes(joined.utf8).map { $0 &- UInt8(ascii: "A") < 26 ? $0 | 0x20 : $0 }

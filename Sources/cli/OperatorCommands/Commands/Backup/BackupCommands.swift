@@ -266,11 +266,8 @@ enum BackupReport {
                 "\(snapshot.through)", Clock.text(snapshot.throughAt),
             ]
         }
-        var lines = table + [spans(list.spans)]
-        for name in list.strangers {
-            lines.append(palette.warning("\(name) is not a backup object"))
-        }
-        return lines
+        return table + [spans(list.spans)]
+            + list.strangers.map { palette.warning("\($0) is not a backup object") }
     }
 
     static func contents(_ contents: BackupContentsView, _ palette: Palette) -> [String] {
@@ -284,19 +281,15 @@ enum BackupReport {
                 + "\(Quantity.of(summary.openOperations, "operation")) under way",
             "nodes: \(nodes)",
         ]
-        for damaged in contents.damaged {
-            lines.append(
-                palette.warning("\(damaged); this revision was rebuilt from other objects"))
+        lines += contents.damaged.map {
+            palette.warning("\($0); this revision was rebuilt from other objects")
         }
         if let doubt = contents.doubt { lines.append(palette.warning(doubt)) }
         let columns: [TextTable.Column] = ["TABLE", .number("ID"), "STATE", .number("SHARDS")]
-        let table = palette.table(summary.tables, columns) { entry in
-            [
-                entry.name, "\(entry.id)", entry.state, "\(entry.shards)",
-            ]
-        }
-        lines += table
         return lines
+            + palette.table(summary.tables, columns) {
+                [$0.name, "\($0.id)", $0.state, "\($0.shards)"]
+            }
     }
 
     static func verification(_ result: BackupVerificationView, _ palette: Palette) -> [String] {
@@ -310,10 +303,9 @@ enum BackupReport {
                 + (!findings.isEmpty
                     ? ": " + palette.bad(Quantity.of(findings.count, "finding"))
                     : isEmpty ? "" : ": " + palette.good("all intact")))
-        let gaps = result.gaps
-        if !gaps.isEmpty {
+        if !result.gaps.isEmpty {
             lines.append(
-                palette.warning("revisions that were never stored: \(ranges(gaps))"))
+                palette.warning("revisions that were never stored: \(ranges(result.gaps))"))
         }
         lines.append(isEmpty ? palette.bad(spans(result.spans)) : spans(result.spans))
         return lines

@@ -96,9 +96,9 @@ enum RecoveryPointCommands {
         guard let name = invocation.string("as") else {
             throw invocation.usage("--as is required: the name of the restored table")
         }
-        try invocation.require(
-            !invocation.has("dry-run") || !invocation.has("wait"),
-            "--wait cannot be used with --dry-run")
+        if invocation.has("dry-run") {
+            try invocation.reject(["wait"], "cannot be used with --dry-run")
+        }
         let request = API.PlanTableRestore(
             table: invocation.positionals[0], name: name, at: try invocation.recoveryPoint(),
             from: invocation.string("from"), to: invocation.string("to"),
@@ -133,8 +133,7 @@ enum DataBackupReport {
             : lag < 1_000
                 ? "less than a second"
                 : "the last \(Quantity.duration(seconds: Double(lag) / 1_000))"
-        let oldest = status.oldest
-        let reach = oldest > 0 ? "to \(Clock.text(oldest))" : "not known yet"
+        let reach = status.oldest > 0 ? "to \(Clock.text(status.oldest))" : "not known yet"
         var lines = [
             "destination  \(status.destination)"
                 + (status.isEncrypted ? ", encrypted" : ", not encrypted"),
@@ -154,13 +153,12 @@ enum DataBackupReport {
             lines.append("retention    " + palette.warning(status.retentionProblem))
         }
         if let gap = status.gap.value {
-            let since = gap.since
             lines.append(
                 "gap          "
                     + palette.warning(
-                        (since == 0
+                        (gap.since == 0
                             ? "first full copy pending: "
-                            : "no recovery point since \(Clock.text(since)) for: ")
+                            : "no recovery point since \(Clock.text(gap.since)) for: ")
                             + gap.tables.joined(separator: ", "))
                     + "; a new full backup should finish by \(Clock.text(gap.until))")
         }
@@ -192,33 +190,25 @@ enum DataBackupReport {
 
     private static func trial(_ trial: TrialView?, _ palette: Palette) -> String {
         guard let trial else { return "not yet" }
-        let outcome = trial.outcome
         return Clock.text(trial.endedAt) + ": "
-            + (trial.succeeded ? palette.good(outcome) : palette.bad(outcome))
+            + (trial.succeeded ? palette.good(trial.outcome) : palette.bad(trial.outcome))
     }
 
     static func list(_ list: DataBackupListView, _ palette: Palette) -> [String] {
         let columns: [TextTable.Column] = ["TABLE", .number("ID"), "KIND", "DROPPED", "FROM", "TO"]
         let table = palette.table(list.tables, columns) { entry in
-            let until = entry.until
             let oldest = entry.oldest
             return [
                 entry.name, "\(entry.id)",
                 "\(entry.partitioning) \(entry.engine)",
-                until == 0 ? "-" : Clock.text(until),
+                entry.until == 0 ? "-" : Clock.text(entry.until),
                 oldest == 0 ? palette.bad("nothing") : Clock.text(oldest),
                 oldest == 0 ? "-" : Clock.text(entry.newest),
             ]
         }
-        var lines = table
-        for kept in list.kept {
-            lines.append(
-                "kept: \(Clock.text(kept.at)) \(kept.moment) \(kept.note)")
-        }
-        for name in list.unusable {
-            lines.append(palette.warning("\(name) is damaged or missing"))
-        }
-        return lines + deletions(list.deletions ?? [], palette)
+        let kept = list.kept.map { "kept: \(Clock.text($0.at)) \($0.moment) \($0.note)" }
+        let unusable = list.unusable.map { palette.warning("\($0) is damaged or missing") }
+        return table + kept + unusable + deletions(list.deletions ?? [], palette)
     }
 
     private static func deletions(

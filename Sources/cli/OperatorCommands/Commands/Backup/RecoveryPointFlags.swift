@@ -31,7 +31,7 @@ extension Invocation {
         let given = names.filter { has($0) }
         try require(given.count < 2, "--before-flush cannot be used with --before-drop")
         if let name = given.first { return has("at") ? "\(name):\(try dataRecoveryPoint())" : name }
-        // As kvctl backup points shows it.
+        // `kvctl backup points` prints names such as `before-flush:SEQUENCER`.
         if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
             return text
         }
@@ -44,11 +44,11 @@ extension Invocation {
             throw usage("--at is required: a time, how long ago, or a sequencer")
         }
         if let sequencer = Sequencer(text) { return "\(sequencer)" }
-        // By the cluster's clock: the one here may be wrong.
+        // The controller resolves a relative time, because this machine's clock may be wrong.
         if let ago = Quantity.distance(text) {
             return "ago:\(UInt64(ago * 1_000))"
         }
-        // As the controllers write times.
+        // A time with milliseconds, as controllers print it, is not rounded up.
         if text.contains("."), let date = Clock.date(text) {
             return "time:\(UInt64(date.timeIntervalSince1970 * 1_000 + 0.5))"
         }

@@ -191,7 +191,7 @@ struct DebugBundle {
         }
         var status: Int32 = 0
         while waitpid(pid, &status, 0) < 0, errno == EINTR {}
-        // What went wrong tar has said itself.
+        // tar has already printed the cause.
         guard status == 0 else { throw Failure(.failure, "tar could not pack the files") }
     }
 }

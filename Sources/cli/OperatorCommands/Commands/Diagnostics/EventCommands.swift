@@ -172,14 +172,13 @@ enum EventReport {
         let requested =
             ([command.verb.split(separator: ".").joined(separator: " ")] + arguments(of: command))
             .joined(separator: " ")
-        let outcome = command.outcome
-        // What it changed says more than that it was done.
+        // The command's own result is shown only if it caused no events.
         if text.isEmpty { text = TextTable.plain(command.text) }
         // The text of a refusal already states the outcome.
         let isRefusal =
             entry.events.first.map { $0.type == "refused" } ?? LegacyText.isRefusal(text)
         if command.knownOutcome != .done, command.knownOutcome != .refused || !isRefusal {
-            text = text.isEmpty ? outcome : "\(outcome): \(text)"
+            text = text.isEmpty ? command.outcome : "\(command.outcome): \(text)"
         }
         let result = command.knownOutcome == .done ? text : palette.warning(text)
         return TextTable.plain("\(who): \(requested)") + (result.isEmpty ? "" : "; \(result)")

@@ -57,7 +57,7 @@ enum HeatCommand {
             request.columns = HeatReport.columns(namesTables: request.table == nil)
         }
         let view = try Cluster(invocation).call(request)
-        // A controller reads past arguments that it does not know.
+        // An older controller ignores arguments that it does not know.
         for (flag, applied) in [("node", view.node), ("client", view.client)]
         where invocation.has(flag) && applied == nil {
             throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
@@ -187,9 +187,8 @@ struct HeatReport {
         let rest = showsSlowRequests || isFiltered ? "(the rest)" : "(small tables)"
         let cells = rows.map { row -> [String] in
             if table != nil, row.table.value == nil { return [rest, ""] }
-            let start = row.start
             return (table == nil ? [row.table.value ?? rest] : [])
-                + [start.isEmpty ? "(first)" : start, row.end.value ?? "(last)"]
+                + [row.start.isEmpty ? "(first)" : row.start, row.end.value ?? "(last)"]
         }
         guard let count = cells.first?.count else { return [""] }
         let short = cells.map { $0.map(Self.short) }
@@ -246,7 +245,7 @@ struct HeatReport {
         case "bytes" where rate < 10: "\(count) B/s"
         case "bytes": "\(Quantity.bytes(Int(min(rate, 1e15))))/s"
         case "slow": "\(Int((min(rate, 1e6) * Double(stepMinutes) * 60).rounded())) in a column"
-        // Microseconds in a second.
+        // The rate is in microseconds per second.
         case "time": "\(Quantity.fine(min(rate, 1e12) / 10_000)) % of a node's time"
         default: "\(count) \(view.by)/s"
         }

@@ -38,7 +38,7 @@ enum TopCommand {
         var view = try cluster.call(request).body
         var refreshError = ""
         let signals = SignalWatch()
-        // Another screen without a cursor, so that what was there before comes back.
+        // The alternate screen preserves the terminal's earlier content.
         Terminal.enterFullScreen()
         defer { Terminal.leaveFullScreen() }
         repeat {
@@ -105,11 +105,10 @@ enum LoadReport {
             let hottest = shard.hottest.map {
                 "\($0) (\(shard.hottestPercent ?? 0) %)"
             }
-            let start = shard.start
             return [
                 String(shard.id), shard.table, operations(shard.reads, shard.writes),
                 hottest ?? "-",
-                start.isEmpty ? "(first)" : start, shard.end.value ?? "(last)",
+                shard.start.isEmpty ? "(first)" : shard.start, shard.end.value ?? "(last)",
                 String(shard.group), Quantity.count(shard.reads),
                 Quantity.count(shard.writes), Quantity.count(shard.records.value),
                 Quantity.bytes(shard.bytes.value),

@@ -64,7 +64,7 @@ enum WhoCommands {
         let addresses = try cluster.call(API.Status()).routers.map { ($0.name, $0.admin) }
         let routers = try pages("/debug/slow", "routers", addresses, cluster)
         let requests = SlowRequests.list(routers, since: since, table: table, limit: limit)
-        // A name that was mistyped is no good news.
+        // A mistyped table name must not look like a table without slow requests.
         if requests.isEmpty, let table {
             let names = try cluster.call(API.ListTables()).tables.map { $0.name }
             guard names.contains(table) else {

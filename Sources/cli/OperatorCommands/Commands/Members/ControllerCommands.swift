@@ -1,4 +1,4 @@
-// `controller list|add|remove`: who keeps the metadata.
+// `controller list|add|remove`: the membership of the controllers.
 
 import AdminAPI
 import KVBase
@@ -124,7 +124,7 @@ enum ControllerCommands {
                         + (isInterrupted ? " yet" : " after 30 s")
                         + (problem.map { ": \($0)" } ?? "") + "\n" + advice())
             }
-            // The active one may be the one that leaves.
+            // Errors are ignored, because the active controller may be the one that is removed.
             if let status = try? cluster.call(API.Status()) {
                 controllers = status.elements(\.controllers, "controllers")
             }

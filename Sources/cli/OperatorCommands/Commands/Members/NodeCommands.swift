@@ -1,4 +1,4 @@
-// `node`: what operators change about nodes.
+// `node weight|spare|maintenance|probation|remove`.
 
 import KVBase
 import OperatorClient

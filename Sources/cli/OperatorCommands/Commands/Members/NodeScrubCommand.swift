@@ -1,4 +1,4 @@
-// `node scrub`: having a node check what is on its disks.
+// `node scrub`: verifies the checksums on a node's disks.
 
 import Glibc
 import OperatorClient

@@ -91,17 +91,16 @@ enum MetadataCommands {
             request.endpoints = endpoints
             request.prefix = invocation.string("etcd-prefix") ?? "rangekeeper/"
         }
-        // Every controller has its time to try the new store.
+        // The active controller waits for every other one to test the new backend.
         let deadline = Deadline(seconds: max(30, try invocation.requestTimeout()))
         let plan = try failing(
             invocation.has("dry-run")
                 ? cluster.controllers.plan(request, deadline: deadline)
                 : cluster.controllers.call(request, deadline: deadline))
-        let absent = plan.absent
-        if !absent.isEmpty {
+        if !plan.absent.isEmpty {
             Terminal.say(
                 "these controllers are down and will switch when they start: "
-                    + absent.joined(separator: ", "))
+                    + plan.absent.joined(separator: ", "))
         }
         if invocation.has("dry-run") {
             return invocation.output.print(

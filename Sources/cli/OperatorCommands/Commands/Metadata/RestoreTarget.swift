@@ -93,7 +93,7 @@ struct RestoreTarget {
         }
         guard etcd == nil else { return nil }
         do throws(ClientError) { return try ClientIdentity(directory: security) } catch {
-            // A cluster that requires no proof answers all the same.
+            // Nodes respond anyway if the cluster does not require authentication.
             if FileManager.default.fileExists(atPath: security) {
                 Terminal.say("kvctl: querying the nodes without authentication: \(error.message)")
             }
@@ -105,7 +105,7 @@ struct RestoreTarget {
 
     /// Returns a warning if the target lacks the CA root secret, and so cannot issue certificates.
     func missingRootSecret(of state: SecurityState?) -> String? {
-        // An authority of the operator's own has no seal.
+        // An external CA has no root secret.
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
         let isKnown = [security, rootSecretCopy].compactMap(\.self).contains { path in
             let rootSecret = try? SecurityDirectory([path]).read().content.rootSecret
@@ -132,7 +132,7 @@ struct RestoreTarget {
         }
         if let etcd {
             switch try failing(library: etcd.transfer.look()) {
-            // The latter of an attempt that was interrupted; looked at again before it is replaced.
+            // An interrupted attempt leaves `incoming`, which is rechecked before it is replaced.
             case .nothing, .incoming: return nil
             case .metadata, .moved:
                 return Failure(
@@ -174,7 +174,7 @@ struct RestoreTarget {
             return try failing(library: etcd.transfer.complete(id: clock))
         }
         try LocalFiles.createDirectory(directory)
-        // Ids of their own: what is left of the lost group is never taken for a member of this one.
+        // A new replica ID keeps survivors of the lost group from passing as members of this one.
         let replica = ReplicaID(UInt32(truncatingIfNeeded: clock / 1_000))
         // The initializer has checked that the peers include this controller.
         guard let own = peers.first(where: { $0.name == name }) else { return }
@@ -184,7 +184,7 @@ struct RestoreTarget {
             for peer in peers where peer.name != name {
                 _ = try image.admit(name: peer.name, address: peer.address)
             }
-            // What it says of a move is of metadata that is lost.
+            // Any record of a migration describes the lost metadata.
             try MoveFiles(data: directory).forget()
             let files = try MetadataRaftFiles(directory: quorum)
             guard try files.identity() == nil else {

@@ -86,7 +86,7 @@ enum OperationCommands {
             \.operations, "operations")
         if invocation.has("open") { operations.removeAll { $0.finished } }
         if let since = try invocation.pastTime("since") {
-            // What was under way then counts.
+            // Operations that were still running at that time are included.
             operations.removeAll { ($0.endedAt ?? .max) < since }
         }
         let json: JSONValue = ["operations": .array(operations.map(\.json))]

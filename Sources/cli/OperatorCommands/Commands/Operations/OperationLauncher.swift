@@ -36,8 +36,8 @@ struct OperationLauncher {
         _ request: Request,
         wanted: OperationView.Step? = .done, waitsByDefault: Bool = Terminal.outputIsTTY
     ) throws(Failure) -> ExitCode where Request.Response == StartedView {
-        if invocation.has("wait"), invocation.has("no-wait") {
-            throw invocation.usage("--wait and --no-wait are mutually exclusive")
+        if invocation.has("no-wait") {
+            try invocation.reject(["wait"], "and --no-wait are mutually exclusive")
         }
         try invocation.require(
             !invocation.has("dry-run"), "this command does not support --dry-run")

@@ -115,12 +115,11 @@ enum OperationReport {
         if let neighbour = work.neighbour { text += " with \(neighbour)" }
         if var target = work.target {
             var source = work.source
-            // On its way back it goes from its target to its source; it is told as it was asked for.
+            // A rollback exchanges source and target, but the text shows the requested direction.
             if work.turned { swap(&source, &target) }
-            let moving = work.moving
             let what =
                 entry.kind == "move"
-                ? "" : moving.map { "shard \($0) " } ?? "upper half "
+                ? "" : work.moving.map { "shard \($0) " } ?? "upper half "
             text += ": \(what)from group \(source) to \(target)"
         }
         return text

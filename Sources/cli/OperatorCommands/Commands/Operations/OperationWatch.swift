@@ -81,9 +81,8 @@ struct OperationWatch {
     /// Returns a line such as `operation 7: copying [#####.....] 52 %  1.2 GiB of 2.3 GiB`. On a
     /// narrow terminal the bar shrinks first, and then the end of the line is cut.
     private func line(_ operation: OperationView) -> String {
-        let percent = operation.percent
         let head = "operation \(id): \(OperationReport.words(operation)) "
-        var line = "\(percent) %"
+        var line = "\(operation.percent) %"
         if let done = operation.bytesDone, let total = operation.bytesTotal,
             total > 0
         {
@@ -98,7 +97,8 @@ struct OperationWatch {
             let taken = TextTable.width(head + line) + "[] ".count
             freeColumns = min(freeColumns, Terminal.messageColumns - taken)
         }
-        return head + (freeColumns < Self.barWidthMin ? "" : bar(percent, width: freeColumns))
+        return head
+            + (freeColumns < Self.barWidthMin ? "" : bar(operation.percent, width: freeColumns))
             + line
     }
 

@@ -136,7 +136,7 @@ enum PlacementCommands {
         if !invocation.confirmation.isGiven, !invocation.has("dry-run") {
             let plan = try Cluster(invocation).plan(request).body
             for line in PlanReport.lines(plan, Palette(invocation)) { Terminal.say(line) }
-            // What was shown is what is done.
+            // The request names the replica of the plan that the operator confirms.
             request.node = plan.arguments["node"]?.string ?? request.node
             try invocation.confirmation.require(
                 "are the lost nodes stopped? Any writes that they accept from now on will be lost. This "

@@ -26,9 +26,8 @@ enum PlanReport {
             lines.append("")
             lines += section
         }
-        let skipped = plan.skipped
-        if !skipped.isEmpty { lines += ["", palette.strong("REJECTED")] }
-        for entry in skipped {
+        if !plan.skipped.isEmpty { lines += ["", palette.strong("REJECTED")] }
+        for entry in plan.skipped {
             let what = entry.group.map { "group \($0)" } ?? entry.node ?? "-"
             lines.append("\(what): \(entry.reason)")
         }

@@ -1,4 +1,4 @@
-// `shard split|move|merge`: where shards begin and end, and which group has them.
+// `shard split|move|merge`.
 
 import KVBase
 import OperatorClient

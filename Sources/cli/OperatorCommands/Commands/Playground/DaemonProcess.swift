@@ -1,4 +1,4 @@
-// Starting a daemon, and knowing later whether a pid is still that daemon.
+// Starts a daemon, and later checks whether its PID still belongs to it.
 
 import FoundationEssentials
 import Glibc
@@ -43,7 +43,7 @@ struct DaemonProcess: Codable, Hashable {
         }
         defer { for word in words { free(word) } }
         words.append(nil)
-        // As systemd gives it to a service: where a daemon without data keeps its certificate.
+        // Routers keep their certificate in this directory, which systemd would provide.
         setenv("STATE_DIRECTORY", plan.home, 1)
         var pid: pid_t = 0
         let status = posix_spawn(&pid, plan.binary, &actions, &attributes, words, environ)
@@ -96,7 +96,7 @@ enum ProcessTable {
     /// Returns the fields of /proc/PID/stat that follow the program's name.
     private static func status(_ pid: Int32) -> [Substring]? {
         guard let bytes = read("/proc/\(pid)/stat") else { return nil }
-        // The name stands in parentheses and may hold anything.
+        // The program's name is in parentheses, and may contain any character.
         let text = String(decoding: bytes, as: UTF8.self)
         guard let close = text.lastIndex(of: ")") else { return nil }
         let fields = text[text.index(after: close)...].split(separator: " ")

@@ -1,4 +1,4 @@
-// The foreground of a playground: the cluster on one screen, redrawn until it is told to stop.
+// The status screen of a playground that runs in the foreground.
 
 import AdminAPI
 import Glibc
@@ -19,7 +19,7 @@ struct LiveStatus {
         for line in PlaygroundHints.lines(playground, isDetached: false) { Terminal.data(line) }
         Terminal.data("Ctrl-C stops the cluster")
         let isScreen = Terminal.outputIsTTY
-        // Another screen without a cursor, so that what was there before comes back.
+        // The alternate screen preserves the terminal's earlier content.
         if isScreen { Terminal.enterFullScreen() }
         let stoppedElsewhere = try live.watch(&playground, isScreen: isScreen)
         if isScreen { Terminal.leaveFullScreen() }

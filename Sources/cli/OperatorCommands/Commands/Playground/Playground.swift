@@ -10,7 +10,7 @@ import OperatorClient
 struct Playground {
     let directory: PlaygroundDirectory
     private(set) var state: PlaygroundState
-    let signals: SignalWatch
+    let signals = SignalWatch()
 
     /// The seconds that a daemon gets to exit after SIGTERM, before it is killed.
     static let stopSeconds = 15.0
@@ -18,10 +18,9 @@ struct Playground {
     private static let clusterWaitSeconds = 15.0
     private static let interruption = "interrupted while starting"
 
-    init(_ directory: PlaygroundDirectory, _ state: PlaygroundState, _ signals: SignalWatch) {
+    init(_ directory: PlaygroundDirectory, _ state: PlaygroundState) {
         self.directory = directory
         self.state = state
-        self.signals = signals
     }
 
     var daemons: [DaemonPlan] { directory.daemons(state) }

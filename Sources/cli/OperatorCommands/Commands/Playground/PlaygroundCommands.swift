@@ -1,4 +1,4 @@
-// `playground`: a whole cluster on this machine, by one command.
+// `playground`: runs a whole cluster on this machine.
 
 import FoundationEssentials
 import KVBase
@@ -124,12 +124,12 @@ enum PlaygroundCommands {
             defer { withExtendedLifetime(lock) {} }
             let old = try directory.state()
             playground = Playground(
-                directory, old ?? PlaygroundState(plan: requested), SignalWatch())
+                directory, old ?? PlaygroundState(plan: requested))
             if let prometheus = requested.prometheus { playground.use(prometheus) }
             try useBackups(of: requested, in: &playground)
             try playground.awaitExits()
             let missing = playground.daemons.filter { !playground.isRunning($0) }
-            // They may hold the operator's files, such as a CA root secret.
+            // Existing folders are never wiped: they may hold the operator's CA root secret.
             let existing = directory.folders(playground.state)
             let hasStarted: Bool
             do throws(Failure) {
@@ -159,7 +159,7 @@ enum PlaygroundCommands {
                 let wasStarted = !playground.state.processes.isEmpty
                 let stopped = try playground.stop(missing)
                 if !stopped.isEmpty { Terminal.say("stopped the daemons that had been started") }
-                // Nothing was ever started here: the next attempt may choose other numbers.
+                // Nothing was ever started here: the next attempt may choose another topology.
                 if old == nil, !wasStarted {
                     try directory.wipe(playground.state, keeping: existing)
                 }
@@ -202,7 +202,7 @@ enum PlaygroundCommands {
         _ invocation: Invocation, _ flag: String
     ) throws(Failure) -> String? {
         guard let location = invocation.string(flag) else { return nil }
-        // The daemons' working directory is another one.
+        // The daemons have another working directory, so the path must be absolute.
         let isRelative = !location.isEmpty && !location.hasPrefix("/") && !location.contains("://")
         let whole =
             isRelative ? FileManager.default.currentDirectoryPath + "/" + location : location
@@ -348,7 +348,7 @@ enum PlaygroundCommands {
         }
         let lock = try directory.lock()
         defer { withExtendedLifetime(lock) {} }
-        var playground = Playground(directory, state, SignalWatch())
+        var playground = Playground(directory, state)
         let stopped = try playground.stop(playground.daemons)
         Terminal.say(
             stopped.isEmpty
@@ -438,7 +438,7 @@ enum PlaygroundCommands {
         let lock = try directory.lock()
         defer { withExtendedLifetime(lock) {} }
         guard let state = try directory.state() else { throw missing(directory) }
-        var playground = Playground(directory, state, SignalWatch())
+        var playground = Playground(directory, state)
         try body(&playground)
         return .ok
     }
@@ -448,7 +448,7 @@ enum PlaygroundCommands {
     private static func playgroundStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let directory = try directory(invocation)
         guard let state = try directory.state() else { throw missing(directory) }
-        let playground = Playground(directory, state, SignalWatch())
+        let playground = Playground(directory, state)
         let report = PlaygroundReport(playground, timeout: try invocation.requestTimeout())
         invocation.output.print(report.json) { palette in report.lines(palette) }
         return report.isHealthy ? .ok : .unhealthy

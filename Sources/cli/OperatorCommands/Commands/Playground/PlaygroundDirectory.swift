@@ -1,4 +1,4 @@
-// The files of a playground: what it consists of, what runs, and what is its to remove.
+// The state files, lock and subdirectories of a playground.
 
 import FoundationEssentials
 import Glibc

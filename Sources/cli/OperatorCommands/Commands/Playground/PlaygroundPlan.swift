@@ -87,7 +87,7 @@ struct PlaygroundPlan: Codable, Hashable {
         all += controllerPlans
         all += (0..<nodes).map { plan(.node, $0, ports: Self.nodePorts) }
         for (index, isSpare) in (added ?? []).enumerated() {
-            // Behind those of etcd, where there is one.
+            // The ports of added nodes follow those of etcd, if there is one.
             var later = plan(
                 .node, nodes + index, ports: Self.nodePorts + (metadata == "etcd" ? 2 : 0))
             later.isSpare = isSpare

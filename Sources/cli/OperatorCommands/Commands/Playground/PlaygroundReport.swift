@@ -1,4 +1,4 @@
-// The daemons of a playground and the state of its cluster, at one moment.
+// A snapshot of a playground's daemons and of its cluster's health.
 
 import AdminAPI
 import OperatorClient

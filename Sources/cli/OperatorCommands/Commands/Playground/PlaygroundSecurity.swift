@@ -148,7 +148,7 @@ struct PlaygroundCA {
             known.chain.first?.isSigned(by: signer.certificate) != true
                 || known.state?.authorities != state.authorities
         else { return }
-        // Two at once write what fits together.
+        // The key is reused, so that concurrent runs write a matching key and certificate.
         var content = issue(Self.admin, days: 3_650, known.key)
         content.state = state.withoutPasswords
         try failing(

@@ -1,4 +1,4 @@
-// Prometheus beside the cluster of a playground: which program, with which rules, scraping what.
+// The executable, rules and scrape configuration of a playground's Prometheus.
 
 import BuildInfo
 import Glibc

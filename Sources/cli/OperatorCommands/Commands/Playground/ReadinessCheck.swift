@@ -1,4 +1,4 @@
-// When a playground accepts writes: every group is served, every router has a map, the level has plain keys.
+// Checks whether a playground is ready to accept writes.
 
 import AdminAPI
 import KVBase
@@ -60,7 +60,7 @@ struct ReadinessCheck {
         for daemon in daemons where daemon.kind == .node {
             if states[daemon.name] == nil, isSkipped(daemon.name) { continue }
             let state = states[daemon.name] ?? "not registered"
-            // All but dead ones serve; on a busy machine every disk may answer late at first.
+            // A degraded node counts as ready: on a busy machine every disk is slow at first.
             guard ["up", "spare", "ill", "maintenance", "draining"].contains(state) else {
                 return own(daemon, "\(daemon.name) is \(state)")
             }
@@ -113,7 +113,7 @@ struct ReadinessCheck {
     /// Returns whether the cluster is about to finalize a format version, as a new one does by
     /// itself.
     private func isUpgrading() -> Bool {
-        // A controller of the first release knows no levels.
+        // Release 0.1 has no format versions, and does not know the call.
         guard
             let upgrade = try? controllers.call(
                 API.UpgradeStatus(), deadline: Deadline(seconds: 1)),

@@ -50,12 +50,11 @@ enum AuditReport {
     static func commands(_ commands: [AuditedCommandView], _ palette: Palette) -> [String] {
         guard !commands.isEmpty else { return ["no audit log entries"] }
         return commands.map { command in
-            let outcome = command.outcome
             let text = TextTable.plain(command.text)
-            let words = text.isEmpty ? outcome : "\(outcome): \(text)"
+            let words = text.isEmpty ? command.outcome : "\(command.outcome): \(text)"
             // The authenticated identity, then the name that the tool reported.
             let proven = command.proven.value.map { "\($0) as " } ?? ""
-            return "\(OperationReport.time(Int(clamping: command.at)))  #\(command.number)  "
+            return "\(OperationReport.time(command.at))  #\(command.number)  "
                 + "\(proven)\(TextTable.plain(command.caller)) (\(command.address))  "
                 + "\(command.verb) \(TextTable.plain(command.arguments))  "
                 + (command.knownOutcome == .done ? palette.good(words) : palette.warning(words))

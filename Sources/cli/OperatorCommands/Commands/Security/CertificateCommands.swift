@@ -157,7 +157,7 @@ enum CertificateCommands {
             authorities.append(next)
         }
         return invocation.output.print(["authorities": JSONValue(encoding: authorities)]) { _ in
-            // Each ends its own last line.
+            // Each certificate already ends with a line break.
             authorities.map { String($0.certificate.dropLast()) }
         }
     }
@@ -232,7 +232,7 @@ enum CertificateReport {
             return [
                 holder.kind, holder.name,
                 ["good", "own"].contains(state) ? palette.good(state) : palette.warning(state),
-                holder.until.value.map { OperationReport.time(Int(clamping: $0)) } ?? "-",
+                holder.until.value.map { OperationReport.time($0) } ?? "-",
                 holder.authority.value.map { "\($0)" } ?? "-",
             ]
         }
@@ -242,17 +242,13 @@ enum CertificateReport {
             lines.append(
                 "join token \(token.number) for a \(token.kind)\(name): "
                     + (token.usedBy.value.map { "used by \($0)" }
-                        ?? "until \(OperationReport.time(Int(clamping: token.until)))"))
+                        ?? "until \(OperationReport.time(token.until))"))
         }
-        let authorities = response.authorities
-        if authorities.count > 1 {
-            let phases = authorities.map { "\($0.number) \($0.phase)" }
+        if response.authorities.count > 1 {
+            let phases = response.authorities.map { "\($0.number) \($0.phase)" }
             lines.append("CAs: \(phases.joined(separator: ", "))")
         }
-        for one in response.missing {
-            lines.append(
-                "  \(one.kind) \(one.name) " + palette.warning(one.reason))
-        }
         return lines
+            + response.missing.map { "  \($0.kind) \($0.name) " + palette.warning($0.reason) }
     }
 }

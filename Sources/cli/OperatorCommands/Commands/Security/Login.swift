@@ -54,7 +54,7 @@ enum Login {
         _ timeout: Double
     ) throws(Failure) -> Admission {
         var last = Failure(.unreachable, "no controller answers")
-        // Wrong passwords are answered later and later.
+        // The controller delays its response after wrong passwords.
         let deadline = Deadline(seconds: max(timeout, 15))
         for address in addresses {
             do throws(ClientError) {

@@ -46,7 +46,7 @@ enum LoginCommands {
         try invocation.require(Identity.isValidName(name), "'\(name)' is not a valid user name")
         let contexts = try Contexts.read()
         let addresses = try ClusterAddress.controllers(invocation, contexts)
-        // A new name is one to be made.
+        // If `--context` names no existing context, the login creates it.
         let label = invocation.string("context") ?? contexts.name(of: addresses) ?? addresses[0]
         let (directory, until) = try Login.run(name, at: addresses, context: label, invocation) {
             (directory) throws(Failure) in

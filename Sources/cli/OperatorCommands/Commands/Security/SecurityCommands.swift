@@ -212,18 +212,9 @@ struct UnauthenticatedClient: Codable, Sendable {
 enum SecurityReport {
     static func lines(_ status: SecurityView, _ palette: Palette) -> [String] {
         var lines = [palette.state(status.mode) + ": " + status.summary]
-        let obstacles = status.obstacles
-        for obstacle in obstacles {
-            lines.append(
-                "  \(obstacle.kind) \(obstacle.name) "
-                    + palette.warning(obstacle.reason))
-        }
+        lines += status.obstacles.map { "  \($0.kind) \($0.name) " + palette.warning($0.reason) }
         lines += missingDirectoryHint(status)
-        for authority in status.authorities {
-            lines.append(
-                "CA \(authority.number) (\(authority.phase)): "
-                    + authority.fingerprint)
-        }
+        lines += status.authorities.map { "CA \($0.number) (\($0.phase)): \($0.fingerprint)" }
         if status.mode != "open" { lines += missingAdminHint(status) }
         if let next = status.next.value, next != "kvctl security status" {
             lines.append("next: \(next)")
@@ -265,7 +256,7 @@ enum SecurityReport {
         for stranger in plan.strangers {
             table.add([
                 stranger.name, stranger.host,
-                "unauthenticated, last seen \(OperationReport.time(Int(clamping: stranger.lastSeen)))",
+                "unauthenticated, last seen \(OperationReport.time(stranger.lastSeen))",
             ])
         }
         for client in clients {

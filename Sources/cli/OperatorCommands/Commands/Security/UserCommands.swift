@@ -1,4 +1,4 @@
-// `user`: people and programs, and what each of them may do.
+// `user`: manages users, their passwords and their permissions.
 
 import AdminAPI
 import Cryptography
@@ -79,7 +79,7 @@ enum UserCommands {
     private static func rules(_ invocation: Invocation) throws(Failure) -> [[String]] {
         var rules: [[String]] = []
         for text in invocation.strings("allow") {
-            // Patterns may have the sign too.
+            // The pattern may itself contain `=`.
             guard let separatorIndex = text.lastIndex(of: "="),
                 TablePermissions(text[text.index(after: separatorIndex)...]) != nil
             else {
@@ -160,10 +160,8 @@ enum UserCommands {
             ["name": .string(name), "removed": true], line: "removed user \(name)")
     }
 
-    private static func report(
-        _ user: APIReply<UserView>, _ invocation: Invocation
-    ) -> ExitCode {
-        return invocation.output.print(user) { UserReport.lines([$0], $1) }
+    private static func report(_ user: APIReply<UserView>, _ invocation: Invocation) -> ExitCode {
+        invocation.output.print(user) { UserReport.lines([$0], $1) }
     }
 }
 

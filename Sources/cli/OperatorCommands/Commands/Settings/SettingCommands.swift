@@ -68,10 +68,9 @@ enum SettingReport {
         let names = settings.map(\.name)
         return palette.table(settings, ["SETTING", "VALUE", "DEFAULT", "MEANING"]) { setting in
             let text = RuntimeSettingText(name: setting.name, listed: names)
-            let isDefault = setting.isDefault
-            let value = text.shown(setting.value, isDefault: isDefault)
+            let value = text.shown(setting.value, isDefault: setting.isDefault)
             return [
-                setting.name, isDefault ? value : palette.warning(value + " *"),
+                setting.name, setting.isDefault ? value : palette.warning(value + " *"),
                 text.shown(setting.default, isDefault: true), setting.description,
             ]
         }

@@ -146,9 +146,9 @@ enum UpgradeCommands {
 
 enum UpgradeReport {
     static func lines(_ status: UpgradeView, _ palette: Palette) -> [String] {
-        let daemons = status.daemons
-        let next = next(daemons, status.next.value ?? 0)
-        let table = palette.table(daemons, ["DAEMON", "VERSION", "FORMATS", "STATE"]) { daemon in
+        let next = next(status.daemons, status.next.value ?? 0)
+        let table = palette.table(status.daemons, ["DAEMON", "VERSION", "FORMATS", "STATE"]) {
+            daemon in
             let levels = [daemon.lowest, daemon.highest].compactMap(\.value)
             let obstacle = daemon.obstacle.value ?? (daemon.up ? nil : "down")
             let state = obstacle.map { palette.warning($0) } ?? "ready"

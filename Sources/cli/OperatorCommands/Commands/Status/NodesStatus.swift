@@ -1,4 +1,4 @@
-// What `status` can say while no controller acts, or none is named: what the nodes themselves know.
+// The status that the nodes themselves report, for when no controller is available.
 
 import HealthCore
 import KVBase

@@ -1,4 +1,4 @@
-// `status`, and the lists of nodes, groups and shards: what the cluster is made of and how it is.
+// `cluster status`, and the lists of nodes, groups and shards.
 
 import OperatorClient
 import ShardCore

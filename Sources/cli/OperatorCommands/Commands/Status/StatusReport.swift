@@ -47,10 +47,9 @@ struct StatusReport {
 
     /// The size of the cluster, such as `4 nodes (1 spare), 2 groups, 3 tables`.
     var summary: String {
-        let nodes = status.nodes
-        let spares = nodes.count { $0.state == "spare" && $0.weight > 0 }
+        let spares = status.nodes.count { $0.state == "spare" && $0.weight > 0 }
         let spareText = spares > 0 ? " (\(Quantity.of(spares, "spare")))" : ""
-        return Quantity.of(nodes.count, "node") + spareText + ", "
+        return Quantity.of(status.nodes.count, "node") + spareText + ", "
             + Quantity.of(status.groups.count, "group") + ", "
             + Quantity.of(status.tables, "table")
     }
@@ -62,10 +61,10 @@ struct StatusReport {
         ]
         return palette.table(controllers, columns) { controller in
             let isReachable = controller.reachable
-            let term = controller.term
             return [
                 controller.name, controller.role, controller.acting ? "yes" : "no",
-                term > 0 ? "\(term)" : "-", isReachable ? "yes" : palette.bad("no"),
+                controller.term > 0 ? "\(controller.term)" : "-",
+                isReachable ? "yes" : palette.bad("no"),
                 Quantity.count(controller.lag), palette.state(controller.state),
                 controller.rpc, controller.admin,
             ]
@@ -138,12 +137,10 @@ struct StatusReport {
         }
         for group in groups {
             let replicas = group.replicas.map { replica in
-                let state = replica.state
-                let lag = replica.lag
                 return replica.node
                     + (isMember(replica) ? "" : " (\(replica.role))")
-                    + (state == "active" ? "" : " (\(palette.state(state)))")
-                    + (lag > 0 ? " (\(Quantity.count(lag)) behind)" : "")
+                    + (replica.state == "active" ? "" : " (\(palette.state(replica.state)))")
+                    + (replica.lag > 0 ? " (\(Quantity.count(replica.lag)) behind)" : "")
             }
             let count = group.replicas.count(where: isMember)
             let lacking = group.replicasWanted - count
@@ -169,9 +166,8 @@ struct StatusReport {
             .number("WRITES/S"),
         ]
         return palette.table(shards, columns) { shard in
-            let start = shard.start
             return [
-                "\(shard.id)", shard.table, start.isEmpty ? "(first)" : start,
+                "\(shard.id)", shard.table, shard.start.isEmpty ? "(first)" : shard.start,
                 shard.end.value ?? "(last)", "\(shard.group)",
                 palette.state(shard.state), "\(shard.epoch)",
                 Quantity.count(shard.records.value), Quantity.bytes(shard.bytes.value),

@@ -1,4 +1,4 @@
-// `cluster wait`: for scripts that go on when the cluster is as they need it.
+// `cluster wait`: lets scripts wait until the cluster is healthy or idle.
 
 import Glibc
 import OperatorClient

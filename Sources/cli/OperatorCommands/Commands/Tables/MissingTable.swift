@@ -1,4 +1,4 @@
-// Tells a misspelled table from an empty one, which the Redis protocol does not.
+// Distinguishes a misspelled table from an empty one, which the Redis protocol does not.
 
 import KVBase
 import OperatorClient

@@ -1,4 +1,4 @@
-// What the name of a file says of it.
+// Derives the format and compression of a file from its name.
 
 import Compression
 import RecordFiles

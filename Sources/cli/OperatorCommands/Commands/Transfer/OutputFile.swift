@@ -1,4 +1,4 @@
-// Where an export goes: standard output, or a file that has its name only when it is whole.
+// The output of an export. A regular file gets its final name only once it is complete.
 
 import Compression
 import Glibc
@@ -60,7 +60,7 @@ final class OutputFile {
         guard ftruncate(descriptor, off_t(kept)) == 0, lseek(descriptor, 0, SEEK_END) >= 0 else {
             throw failure(partial)
         }
-        // Who may not read the old file may not read the new one.
+        // The new file gets the permissions of the one that it replaces.
         var old = stat()
         if stat(target, &old) == 0 { fchmod(descriptor, old.st_mode & 0o7777) }
         return descriptor

@@ -1,4 +1,4 @@
-// `kvctl table import`: the records of a file, many at a time, to a table.
+// `kvctl table import`: writes the records of a file to a table, in batches.
 
 import AdminAPI
 import FoundationEssentials
@@ -335,7 +335,7 @@ struct TableImport {
                 } catch {
                     guard case .answered(let code) = error.kind else { throw error }
                     if problem == nil, error.isOverQuota { (problem, first) = (error, index) }
-                    // To write it once more changes nothing.
+                    // The write is idempotent, so an unknown outcome is retried.
                     let kind = code == .unknownOutcome ? .answered(.unavailable) : error.kind
                     problem = problem ?? ClientError(kind, "line \(line): \(error.message)")
                 }
