@@ -37,20 +37,22 @@ extension ClusterViews {
                         freeBytes: disk.freeBytes, totalBytes: disk.totalBytes,
                         isFull: disk.state == .full)
                 else { continue }
-                findings.add(
-                    .diskFull, severity, about: [.node(node.record.name), .disk(disk.path)],
-                    text: "disk \(disk.path) of \(node.record.name) is "
-                        + (disk.state == .full
-                            ? "full: only deletes are accepted"
-                            : "\(100 - disk.freeBytes.percent(of: disk.totalBytes)) % full"
-                                + forecast(.init(node: node.record.id, index: index))),
-                    advice: node.replicas == 0
-                        ? "free space there: it holds no replicas"
-                        : node.groups.contains(where: controller.canReplace)
-                            ? "free space there, or: "
-                                + Shell.kvctl("node drain", node.record.name)
-                            : "free space there, or add a node: no other node can take its replicas",
-                    isKnownError: disk.state == .full)
+                findings.append(
+                    Finding(
+                        .diskFull, severity, about: [.node(node.record.name), .disk(disk.path)],
+                        text: "disk \(disk.path) of \(node.record.name) is "
+                            + (disk.state == .full
+                                ? "full: only deletes are accepted"
+                                : "\(100 - disk.freeBytes.percent(of: disk.totalBytes)) % full"
+                                    + forecast(.init(node: node.record.id, index: index))),
+                        advice: node.replicas == 0
+                            ? "free space there: it holds no replicas"
+                            : node.groups.contains(where: controller.canReplace)
+                                ? "free space there, or: "
+                                    + Shell.kvctl("node drain", node.record.name)
+                                : "free space there, or add a node: no other node can take its replicas",
+                        isKnownError: disk.state == .full
+                    ))
             }
         }
         return findings

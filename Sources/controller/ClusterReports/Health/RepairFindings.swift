@@ -39,10 +39,11 @@ extension ClusterViews {
                 advice: "if it will not return: " + Shell.kvctl("replace", nodeName(delay.node)))
         }
         if controller.mode(of: .repair) == .off {
-            findings.add(
-                .repairOff, .notice,
-                text: "automatic repair is off",
-                advice: "kvctl config set repair auto")
+            findings.append(
+                Finding(
+                    .repairOff, .notice,
+                    text: "automatic repair is off",
+                    advice: "kvctl config set repair auto"))
         }
         return findings
     }

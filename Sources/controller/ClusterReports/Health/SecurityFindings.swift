@@ -23,11 +23,12 @@ extension ClusterViews {
         let state = security.state
         var findings: [Finding] = []
         if controller.securityInForce.mode == .open {
-            findings.add(
-                .authenticationOff, .notice,
-                text:
-                    "authentication is off: anyone who can reach a port of the cluster has full access",
-                advice: "kvctl security accept")
+            findings.append(
+                Finding(
+                    .authenticationOff, .notice,
+                    text:
+                        "authentication is off: anyone who can reach a port of the cluster has full access",
+                    advice: "kvctl security accept"))
         }
         for (identity, address) in controller.rivals(now: now) {
             findings.add(

@@ -118,7 +118,7 @@ extension ClusterViews {
         var basis = PlanBasis(cluster: hex(controller.cluster))
         var steps: [String] = []
         var isLeader = false
-        var successors: [NodeID] = []
+        var heirs: [NodeID] = []
         var nodes = SortedRecords<NodeID, ForecastView>()
         func concern(_ node: NodeID) {
             guard nodes[node] == nil else { return }
@@ -145,12 +145,10 @@ extension ClusterViews {
                 let load = controller.loads.operations(of: plan.group)
                 nodes.update(plan.old.node) { $0.after.operations.reduce(by: load) }
                 let next = group.record.placements.map(\.node).filter { $0 != plan.old.node }
-                if let successor = controller.likelyLeader(
-                    on: next + [plan.node], after: successors)
-                {
-                    successors.append(successor)
-                    concern(successor)
-                    nodes.update(successor) { $0.after.operations.value? += load }
+                if let heir = controller.likelyLeader(on: next + [plan.node], after: heirs) {
+                    heirs.append(heir)
+                    concern(heir)
+                    nodes.update(heir) { $0.after.operations.value? += load }
                 }
             }
         }

@@ -133,7 +133,7 @@ extension ClusterViews {
         guard !tables.isEmpty else { return nil }
         let clock = wallClockNanoseconds
         let seconds = controller.secondsToClose(holes, clock: clock)
-        // The gap ends only when the next inspection finds it closed.
+        // The next look has to find it closed.
         let end = Nanoseconds.seconds(seconds) + DataBackupState.holesInterval
         return DataBackupStatusView.GapLine(
             tables: tables,

@@ -117,14 +117,14 @@ extension ClusterViews {
             guard let node = node(named: name), node.replicas > 0 else { return .done }
             // An alert may concern a healthy node that only Prometheus cannot reach.
             let isHealthy = node.isLive && !node.isDegraded
-            return evacuationProgress(node)
+            return emptying(node)
                 ?? (isHealthy ? .needless("\(name) is up and healthy") : progressOfLost(node))
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
         case .drain(let name):
             guard let node = node(named: name),
                 node.replicas > 0 || controller.hasHintReplica(node.record.id)
             else { return .done }
-            return evacuationProgress(node) ?? .due
+            return emptying(node) ?? .due
         case .forget(let name):
             guard let node = node(named: name) else { return .done }
             return node.connection == nil ? .due : .needless("\(name) still runs")
@@ -172,7 +172,7 @@ extension ClusterViews {
     }
 
     /// Returns the state of an operation that is moving the node's replicas away, if there is one.
-    private func evacuationProgress(_ node: NodeStatus) -> RunbookStep.Standing? {
+    private func emptying(_ node: NodeStatus) -> RunbookStep.Standing? {
         let moving = openOperations.map(\.record).filter {
             $0.old.node == node.record.id && $0.step != .proposed
         }

@@ -92,15 +92,6 @@ struct ReadinessCheck {
             .map { own($0, "\($0.name) is not ready") }
     }
 
-    /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
-    private mutating func isSkipped(_ name: String) -> Bool {
-        guard let removed else { return false }
-        if removed.contains(name) { return true }
-        guard hasLoggedRemoval(of: name) else { return false }
-        self.removed?.insert(name)
-        return true
-    }
-
     /// Returns whether the event log records that a node of this name was removed.
     func hasLoggedRemoval(of name: String) -> Bool {
         let log = try? controllers.call(
@@ -110,8 +101,16 @@ struct ReadinessCheck {
         }
     }
 
-    /// Returns whether the cluster is about to finalize a format version, as a new one does by
-    /// itself.
+    /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
+    private mutating func isSkipped(_ name: String) -> Bool {
+        guard let removed else { return false }
+        if removed.contains(name) { return true }
+        guard hasLoggedRemoval(of: name) else { return false }
+        self.removed?.insert(name)
+        return true
+    }
+
+    /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.
     private func isUpgrading() -> Bool {
         // Release 0.1 has no format versions, and does not know the call.
         guard
