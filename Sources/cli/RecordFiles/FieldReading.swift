@@ -3,10 +3,10 @@
 import KVBase
 
 struct FieldReading {
-    /// What stands in the file, and in which column.
+    /// The text of a field in the file, and its column for error messages.
     typealias Field = (text: Bytes, column: Int?)
 
-    /// September 2001. Smaller numbers are Unix seconds, durations, or 0 for "never".
+    /// The earliest valid expiry time, in 2001. Smaller numbers are likely seconds, durations or 0.
     static let deadlineMin: UInt64 = 1_000_000_000_000
     /// The latest expiry time that a table accepts, in Unix milliseconds.
     static let deadlineMax: UInt64 = (1 << 46) - 1
@@ -21,17 +21,18 @@ struct FieldReading {
             throw problem(
                 key, "the record has no key; to import an empty key, write it as data:;base64,")
         }
-        if Self.hasLooseAccent(key.text) { notes.looseAccents.add(line) }
+        if Self.hasCombiningAccent(key.text) { notes.combiningAccents.add(line) }
         return FileRecord(
-            key: try bytes(of: key, options.keyForm, "key", bytesMax: Limits.keyBytesMax, &notes),
+            key: try bytes(
+                of: key, options.keyEncoding, "key", bytesMax: Limits.keyBytesMax, &notes),
             value: try bytes(
-                of: value, options.valueForm, "value", bytesMax: Limits.valueBytesMax, &notes),
+                of: value, options.valueEncoding, "value", bytesMax: Limits.valueBytesMax, &notes),
             deadline: try deadline.flatMap { (field) throws(FileProblem) in try expiry(field) },
             line: line)
     }
 
-    /// One of U+0300 to U+036F.
-    private static func hasLooseAccent(_ text: Bytes) -> Bool {
+    /// Returns whether `text` has a combining accent, which is one of U+0300 to U+036F.
+    private static func hasCombiningAccent(_ text: Bytes) -> Bool {
         zip(text, text.dropFirst()).contains { $0 == 0xCC || $0 == 0xCD && $1 < 0xB0 }
     }
 
@@ -56,11 +57,11 @@ struct FieldReading {
         guard bytes.count <= bytesMax else {
             throw problem(field, "the \(name) has \(bytes.count) bytes; the limit is \(bytesMax)")
         }
-        if encoding == .mixed, FieldEncoding.isMarked(field.text) { notes.markedFields.add(line) }
+        if encoding == .mixed, FieldEncoding.isDataURL(field.text) { notes.dataURLFields.add(line) }
         return bytes
     }
 
-    /// Nil for an empty field.
+    /// Parses an expiry time in Unix milliseconds. Returns nil for an empty field.
     private func expiry(_ field: Field) throws(FileProblem) -> UInt64? {
         guard !field.text.isEmpty else { return nil }
         let text = String(decoding: field.text.prefix(40), as: UTF8.self)

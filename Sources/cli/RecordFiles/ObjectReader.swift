@@ -7,7 +7,7 @@ struct ObjectReader {
         case beginning
         case betweenObjects
         case withinList
-        case behindList
+        case afterList
     }
 
     private let options: ReadingOptions
@@ -19,7 +19,7 @@ struct ObjectReader {
         names = options.columns.all.map { Bytes($0.utf8) }
     }
 
-    /// Precondition: there is text at `position`.
+    /// Reads the next object or separator at `position`, which must be within `text`.
     mutating func step(
         _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
@@ -28,7 +28,7 @@ struct ObjectReader {
             !JSONScanner.isSpace($0) && ($0 != UInt8(ascii: ",") || state == .beginning)
         }
         guard let start, start == position else {
-            // A line feed may belong to what ends `text`.
+            // A final CR may be the first half of a CR LF.
             let isWhole = isLast || text.last != 0x0D
             let end = start ?? (isWhole ? text.count : text.count - 1)
             guard end > position else { return .needsMore }
@@ -37,7 +37,7 @@ struct ObjectReader {
         }
         switch (text[start], state) {
         case (UInt8(ascii: "["), .beginning): state = .withinList
-        case (UInt8(ascii: "]"), .withinList): state = .behindList
+        case (UInt8(ascii: "]"), .withinList): state = .afterList
         case (UInt8(ascii: "{"), .beginning), (UInt8(ascii: "{"), .betweenObjects),
             (UInt8(ascii: "{"), .withinList):
             if state == .beginning { state = .betweenObjects }
@@ -51,7 +51,7 @@ struct ObjectReader {
         return .passed(end: start + 1, lineEnds: 0, nil)
     }
 
-    /// Whether the file may end here.
+    /// Throws if the file must not end here.
     func end(line: Int) throws(FileProblem) {
         guard state == .withinList else { return }
         throw FileProblem(
@@ -69,7 +69,7 @@ struct ObjectReader {
             guard case .problem(let position, let message) = error else { return .needsMore }
             throw problem(text, start, position, line: line, message)
         }
-        /// The column is at first an offset in `text`. It is converted only if a problem is reported.
+        /// Returns a member's text. Its column is an offset in `text`, until a problem is reported.
         func field(_ index: Int) throws(FileProblem) -> FieldReading.Field {
             guard let member = found.members[index] else {
                 let others = found.others.map {
@@ -89,7 +89,7 @@ struct ObjectReader {
             }
         }
         let (key, value) = (try field(0), try field(1))
-        // A record that stays may have no field for it.
+        // A record without a TTL may omit the field.
         var deadline: FieldReading.Field?
         if names.count > 2, let member = found.members[2] {
             if case .null = member.value {} else { deadline = try field(2) }
@@ -106,7 +106,8 @@ struct ObjectReader {
             lineEnds: RowScanner.lineEnds(in: text, start..<scanner.position), record)
     }
 
-    /// `line`: that of `start`. The column counts from the beginning of the line, or of the text that is still here.
+    /// Returns the problem at `position`, given that `start` is on `line`. The column counts from
+    /// the beginning of the line, or of the buffer if that begins later.
     private func problem(
         _ text: Bytes, _ start: Int, _ position: Int, line: Int, _ message: String
     ) -> FileProblem {

@@ -1,10 +1,10 @@
-// Completion: the shells ask `kvctl __complete WORD...` for what may stand in place of the last word.
+// Shell completion. Shells run `kvctl __complete WORD...` to complete the last word.
 
 import AdminAPI
 import OperatorClient
 
 enum Completion {
-    /// Words that may replace the last of `words`.
+    /// Returns the completions of the last of `words`, which is the word being typed.
     static func candidates(for words: [String], _ commands: [Command]) -> [String] {
         guard let last = words.last else { return [] }
         let before = Array(words.dropLast())
@@ -71,11 +71,10 @@ enum Completion {
         return count
     }
 
-    /// Has a short timeout, so that an unreachable cluster does not block the shell.
+    /// Connects with a short timeout, so that an unreachable cluster does not block the shell.
     private static func cluster(namedBy words: [String], _ command: Command) -> Cluster? {
-        let open = Command(path: command.path, summary: "", flags: command.flags, examples: []) {
-            (_) throws(Failure) in .ok
-        }
+        var open = command
+        open.positionals = []
         let flags = words.prefix { $0 != "--" }.enumerated().filter { index, word in
             word.hasPrefix("-") || (index > 0 && command.flag(words[index - 1])?.value != nil)
         }.map(\.element)

@@ -6,7 +6,7 @@ import Quantities
 import SettingsCore
 import Synchronization
 
-/// The words a command was called with.
+/// The parsed arguments and flags of one run of a command.
 struct Invocation {
     let command: Command
     private(set) var positionals: [String] = []
@@ -40,7 +40,7 @@ struct Invocation {
         }
     }
 
-    /// `-1` is a value, good or bad: no flag begins with a digit.
+    /// Returns whether `word` is a negative number. It is an argument: no flag begins with a digit.
     private static func isNumber(_ word: String) -> Bool {
         word.dropFirst().first?.isNumber == true
     }
@@ -57,6 +57,21 @@ struct Invocation {
 
     /// All values given for `flag`, in order.
     func strings(_ flag: String) -> [String] { flags[flag] ?? [] }
+
+    /// The comma-separated parts of the last value given for `flag`.
+    func list(_ flag: String) -> [String] {
+        (string(flag) ?? "").split(separator: ",").map(String.init)
+    }
+
+    /// Throws a usage error with `message` unless `condition` holds.
+    func require(_ condition: Bool, _ message: @autoclosure () -> String) throws(Failure) {
+        if !condition { throw usage(message()) }
+    }
+
+    /// Throws a usage error if one of `flags` was given. Its message is that flag and `reason`.
+    func reject(_ flags: [String], _ reason: String) throws(Failure) {
+        if let flag = flags.first(where: has) { throw usage("--\(flag) \(reason)") }
+    }
 
     /// The value of `flag` as an integer; nil when it was not given.
     func int(_ flag: String, in range: ClosedRange<Int>) throws(Failure) -> Int? {
@@ -103,7 +118,7 @@ struct Invocation {
         return duration
     }
 
-    /// A positive `duration`, in seconds.
+    /// Returns the value of `flag`, which must be a positive duration, in seconds.
     func seconds(_ flag: String) throws(Failure) -> Double? { try duration(flag)?.seconds }
 
     /// Prints a warning about the arguments once, however often a command reads them.
@@ -156,7 +171,7 @@ extension Nanoseconds {
 }
 
 extension Quantity {
-    /// In seconds, the distance of a relative time such as `2h`. A bare number is not one.
+    /// Parses a relative time such as `2h` into seconds. Returns nil for a number without a unit.
     static func distance(_ text: String) -> Double? {
         guard text.last?.isLetter == true, let duration = try? DurationText.parseFlag(text),
             duration > .zero

@@ -1,4 +1,4 @@
-// Passwords come from a terminal, a file or standard input: never from the command line, where others read them.
+// Reads passwords. They are never arguments, which other users could read.
 
 import Glibc
 import KVBase
@@ -11,7 +11,7 @@ enum PasswordInput {
     private static let bytesMax = 1_024
     private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
 
-    /// `isNew`: asks twice.
+    /// Reads a password from `--password-file` or the terminal. A new password is asked for twice.
     static func read(
         _ invocation: Invocation, of user: String, isNew: Bool
     ) throws(Failure) -> Bytes {
@@ -34,7 +34,7 @@ enum PasswordInput {
         guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
             throw Failure(.refused, "the password is saved as UTF-16: save it as UTF-8")
         }
-        // As editors and shells of Windows save it.
+        // Windows editors and shells add a byte order mark and CR LF.
         if bytes.starts(with: byteOrderMark) { bytes.removeFirst(byteOrderMark.count) }
         if bytes.last == 0x0A { bytes.removeLast() }
         if bytes.last == 0x0D { bytes.removeLast() }
@@ -54,7 +54,8 @@ enum PasswordInput {
     private static let interrupt: UInt8 = 0x03
     private static let newline: UInt8 = 0x0A
 
-    /// Nothing of what is typed shows. Ctrl-C ends the line as a character, so that the terminal is as it was in any case.
+    /// Reads a line without echo. Ctrl-C arrives as a character, so the terminal is always
+    /// restored.
     static func prompt(_ question: String) throws(Failure) -> Bytes {
         var before = termios()
         tcgetattr(0, &before)

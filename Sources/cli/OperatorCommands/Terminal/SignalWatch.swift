@@ -2,8 +2,8 @@
 
 import Glibc
 
-/// Holds back the signals that ask to stop, so that they are taken where it suits. Children get
-/// their own, empty mask.
+/// Blocks the stop signals, so that a command handles them at points of its choice. Child processes
+/// get an empty signal mask of their own.
 struct SignalWatch {
     private let signals: sigset_t
 
@@ -15,12 +15,19 @@ struct SignalWatch {
         signals = set
     }
 
-    /// Waits `milliseconds`, less when a signal comes; true when one asks to stop.
+    /// Waits for `milliseconds` or until a signal arrives. Returns true if it is a stop signal.
     func waitForStop(milliseconds: Int) -> Bool {
         var set = signals
         var time = timespec(
             tv_sec: milliseconds / 1000, tv_nsec: milliseconds % 1000 * 1_000_000)
         let signal = sigtimedwait(&set, nil, &time)
         return signal == SIGINT || signal == SIGTERM || signal == SIGHUP
+    }
+
+    /// Waits `milliseconds`, and throws `message` as an interruption if a signal asks to stop.
+    func check(
+        after milliseconds: Int = 0, _ message: @autoclosure () -> String = "stopped"
+    ) throws(Failure) {
+        if waitForStop(milliseconds: milliseconds) { throw Failure(.interrupted, message()) }
     }
 }

@@ -4,7 +4,6 @@ import SecurityCore
 
 extension API {
     public struct CreateAPIToken: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "api-token.create", .admin, .changes, "Register an API token by its SHA-256 hash")
         public var name: String
@@ -30,7 +29,6 @@ extension API {
     }
 
     public struct RevokeAPIToken: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "api-token.revoke", .admin, .changes, "Revoke an API token")
         public var name: String
@@ -44,7 +42,7 @@ extension API {
 public struct APITokenView: Codable, Sendable {
     public var name: String
     public var role: String
-    /// In milliseconds since 1970.
+    /// The creation time, in Unix milliseconds.
     public var createdAt: UInt64
     public var expiresAt: Nullable<UInt64>
     public var expired: Bool

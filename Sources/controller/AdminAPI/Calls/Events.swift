@@ -21,19 +21,17 @@ extension API {
         public var group: UInt32?
         public var shard: UInt32?
         public var operation: UInt32?
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
 
         public init(
-            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
-            operation: UInt32? = nil, since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil
+            table: String? = nil, node: String? = nil, operation: UInt32? = nil,
+            since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil
         ) {
             self.table = table
             self.node = node
-            self.group = group
-            self.shard = shard
             self.operation = operation
             self.since = since
             self.until = until
@@ -50,7 +48,7 @@ extension API {
         public var group: UInt32?
         public var shard: UInt32?
         public var operation: UInt32?
-        /// Milliseconds since 1970.
+        /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
@@ -62,14 +60,12 @@ extension API {
         public var steps: Bool?
 
         public init(
-            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
-            operation: UInt32? = nil, since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil,
-            kind: String? = nil, words: String? = nil, steps: Bool? = nil
+            table: String? = nil, node: String? = nil, operation: UInt32? = nil,
+            since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil, kind: String? = nil,
+            words: String? = nil, steps: Bool? = nil
         ) {
             self.table = table
             self.node = node
-            self.group = group
-            self.shard = shard
             self.operation = operation
             self.since = since
             self.until = until
@@ -89,26 +85,18 @@ extension API {
         public var group: UInt32?
         public var shard: UInt32?
         public var operation: UInt32?
-        /// Milliseconds since 1970.
+        /// The point in time to compare with, in Unix milliseconds.
         public var since: UInt64
         public var limit: Int?
 
-        public init(
-            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
-            operation: UInt32? = nil, since: UInt64, limit: Int? = nil
-        ) {
-            self.table = table
-            self.node = node
-            self.group = group
-            self.shard = shard
-            self.operation = operation
+        public init(since: UInt64, limit: Int? = nil) {
             self.since = since
             self.limit = limit
         }
     }
 }
 
-/// What happened, for programs. docs/reference/events.md lists the types and their fields.
+/// An event in machine-readable form. docs/reference/events.md lists the types and their fields.
 public struct EventView: Codable, Sendable {
     public var type: String
     /// The event's fields, as a JSON object.
@@ -121,7 +109,7 @@ public struct EventView: Codable, Sendable {
 }
 
 public struct TimelineEntryView: Codable, Sendable {
-    /// Milliseconds since 1970.
+    /// The time of the entry's first step, in Unix milliseconds.
     public var at: UInt64
     /// The time of the last step, if that is later.
     public var until: UInt64?
@@ -130,7 +118,7 @@ public struct TimelineEntryView: Codable, Sendable {
     public var text: String
     /// One event per step. Controllers up to release 0.3 send none.
     public var events: [EventView]
-    /// For a finding, an alert or its resolution, from format version 6.
+    /// The objects that a finding, an alert or its resolution concerns. It needs format version 6.
     public var subjects: [SubjectView]?
     public var nodes: [String]
     public var groups: [UInt32]
@@ -161,7 +149,7 @@ public struct TimelineEntryView: Codable, Sendable {
 
 public struct TimelineView: Codable, Sendable {
     public var entries: [TimelineEntryView]
-    /// Earlier entries that the limit cut off.
+    /// The number of earlier entries that the limit cut off.
     public var omitted: Int
     /// Echoes the search terms, which an older controller ignores.
     public var words: String?
@@ -174,7 +162,7 @@ public struct TimelineView: Codable, Sendable {
 }
 
 public struct DifferenceView: Codable, Sendable {
-    /// `setting`, `node`, `table`, `shard` or `replicas`.
+    /// What has changed: `setting`, `node`, `table`, `shard` or `replicas`.
     public var kind: String
     public var what: String
     /// The earlier value, or empty if there was none. `now` follows the same rule.
@@ -189,17 +177,15 @@ public struct DifferenceView: Codable, Sendable {
     public var groups: [UInt32] = []
 
     public init(
-        kind: String, what: String, then: String, now: String, at: UInt64, setting: String? = nil,
-        table: String? = nil, shard: UInt32? = nil, nodes: [String] = [], groups: [UInt32] = []
+        kind: String, what: String, then: String, now: String, at: UInt64, table: String? = nil,
+        nodes: [String] = [], groups: [UInt32] = []
     ) {
         self.kind = kind
         self.what = what
         self.then = then
         self.now = now
         self.at = at
-        self.setting = setting
         self.table = table
-        self.shard = shard
         self.nodes = nodes
         self.groups = groups
     }

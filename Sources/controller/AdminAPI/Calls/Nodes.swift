@@ -12,12 +12,11 @@ extension API {
     }
 
     public struct SetNodeWeight: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.weight", .operator, .changes, "Set a node's share of load and replicas")
 
         public var node: String
-        /// From 0 to 100.
+        /// The new weight, from 0 to 100.
         public var weight: Int
 
         public init(node: String, weight: Int) {
@@ -27,7 +26,6 @@ extension API {
     }
 
     public struct MakeSpare: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.spare", .operator, .changes, "Move an empty node to the spare pool")
 
@@ -39,7 +37,6 @@ extension API {
     }
 
     public struct EndSpare: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.spare.end", .operator, .changes, "Take a node out of the spare pool")
 
@@ -51,7 +48,6 @@ extension API {
     }
 
     public struct BeginMaintenance: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.maintenance", .operator, .changes,
             "Move leaders off a node and suspend its repair")
@@ -66,7 +62,6 @@ extension API {
     }
 
     public struct EndMaintenance: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.maintenance.end", .operator, .changes, "End a node's maintenance")
 
@@ -78,7 +73,6 @@ extension API {
     }
 
     public struct EndProbation: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.probation.end", .operator, .changes, "End a node's probation")
 
@@ -90,7 +84,6 @@ extension API {
     }
 
     public struct RemoveNode: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "node.remove", .operator, .changes, "Remove an empty, stopped node from the cluster")
 
@@ -117,7 +110,7 @@ public struct NodeView: Codable, Sendable {
     public var zone: String
     public var rpc: String
     public var admin: String
-    /// Controllers always send these three; a status gathered from the nodes may lack them.
+    /// Controllers always send this and the next two fields. A status from the nodes may lack them.
     public var replicas: Int?
     public var leaders: Int?
     public var heartbeatAgeMillis: UInt64?
@@ -153,7 +146,7 @@ public struct NodeView: Codable, Sendable {
 public struct DiskView: Codable, Sendable {
     public var path: String
     public var state: String
-    /// Equal for directories of a node that share a file system; 0 when it is not known.
+    /// An ID that the node's directories on the same file system share, or 0 if it is unknown.
     public var fileSystem: UInt64
     public var totalBytes: UInt64
     public var freeBytes: UInt64

@@ -73,7 +73,6 @@ extension API {
 
     public struct ApplyProposal: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "ops.apply", .operator, .plans, "Start an operation that a rule proposed")
 
@@ -94,7 +93,7 @@ public struct OperationsView: Codable, Sendable {
 }
 
 public struct StartedView: Codable, Sendable {
-    /// Nil when the request left nothing to do.
+    /// The operation, or nil if the request left nothing to do.
     public var operation: OperationView?
 
     public init(operation: OperationView? = nil) {
@@ -110,7 +109,7 @@ public struct OperationView: Codable, Sendable {
     public var origin: String
     public var reason: String
     public var outcome: String
-    /// What is waited for, or why the newest command was refused.
+    /// What the operation is waiting for, or why a node refused its latest command.
     public var note: String
     public var parent: UInt32?
     public var group: UInt32?
@@ -120,9 +119,9 @@ public struct OperationView: Codable, Sendable {
     public var work: WorkView?
     /// Whether the operation waits to be resumed.
     public var paused: Bool
-    /// It is being rolled back, or has been.
+    /// Whether the operation is being rolled back, or has been.
     public var cancelled: Bool
-    /// Bytes to copy; for a backup, bytes to upload and read back.
+    /// The bytes copied so far, out of `bytesTotal`. A backup counts uploads and reading back.
     public var bytesDone: UInt64?
     public var bytesTotal: UInt64?
     public var recordsDone: UInt64?
@@ -130,10 +129,10 @@ public struct OperationView: Codable, Sendable {
     public var bytesPerSecond: Nullable<UInt64> = Nullable(nil)
     public var secondsLeft: Nullable<UInt64> = Nullable(nil)
     public var millisecondsLeft: Nullable<UInt64> = Nullable(nil)
-    /// The copy is slowed down because request latency on its nodes is high.
+    /// Whether the copy is slowed down because request latency on its nodes is high.
     public var throttled: Bool?
     public var percent: Int
-    /// Log entries that the new replica is behind its leader.
+    /// The number of log entries by which the new replica is behind its leader.
     public var lag: UInt64?
     public var startedAt: UInt64
     public var changedAt: UInt64
@@ -141,26 +140,22 @@ public struct OperationView: Codable, Sendable {
     public var formerCopy: FormerCopyView?
     /// Set for table restores and restore drills.
     public var restore: RestoreView?
-    /// The two names of a table swap.
+    /// The names of the two tables, if the operation is a swap.
     public var tables: [String]?
     /// The nodes of a decommission.
     public var nodes: [String]?
     public var verification: TableVerificationView?
     /// Set if a verification, a restore or a drill has found defects in the data.
     public var findings: DataFindingsView?
-    /// The kvctl command that would undo it now.
+    /// The kvctl command that would undo the operation now.
     public var undo: String?
 
     public init(
         id: UInt32, kind: String, step: String, finished: Bool, origin: String, reason: String,
         outcome: String, note: String, parent: UInt32? = nil, group: UInt32? = nil,
         from: String? = nil, to: String? = nil, work: WorkView? = nil, paused: Bool,
-        cancelled: Bool, bytesDone: UInt64? = nil, bytesTotal: UInt64? = nil,
-        recordsDone: UInt64? = nil, bytesPerSecond: Nullable<UInt64> = Nullable(nil),
-        secondsLeft: Nullable<UInt64> = Nullable(nil),
-        millisecondsLeft: Nullable<UInt64> = Nullable(nil), throttled: Bool? = nil, percent: Int,
-        lag: UInt64? = nil, startedAt: UInt64, changedAt: UInt64, endedAt: UInt64? = nil,
-        formerCopy: FormerCopyView? = nil, restore: RestoreView? = nil, undo: String? = nil
+        cancelled: Bool, percent: Int, startedAt: UInt64, changedAt: UInt64, endedAt: UInt64? = nil,
+        formerCopy: FormerCopyView? = nil
     ) {
         self.id = id
         self.kind = kind
@@ -177,26 +172,26 @@ public struct OperationView: Codable, Sendable {
         self.work = work
         self.paused = paused
         self.cancelled = cancelled
-        self.bytesDone = bytesDone
-        self.bytesTotal = bytesTotal
-        self.recordsDone = recordsDone
-        self.bytesPerSecond = bytesPerSecond
-        self.secondsLeft = secondsLeft
-        self.millisecondsLeft = millisecondsLeft
-        self.throttled = throttled
         self.percent = percent
-        self.lag = lag
         self.startedAt = startedAt
         self.changedAt = changedAt
         self.endedAt = endedAt
         self.formerCopy = formerCopy
-        self.restore = restore
-        self.undo = undo
     }
 }
 
+extension OperationView {
+    /// The steps that clients act on. The raw values are those of `step`, and never change.
+    public enum Step: String, CaseIterable, Sendable {
+        case proposed, copying, catchingUp, moving, verifying, done, failed, cancelled
+    }
+
+    /// The typed form of `step`. It is nil for other steps, including those of later releases.
+    public var knownStep: Step? { Step(rawValue: step) }
+}
+
 public struct RestoreView: Codable, Sendable {
-    /// The name in the backup.
+    /// The name of the table in the backup.
     public var table: String
     /// The name of the restored table.
     public var name: String?
@@ -215,9 +210,9 @@ public struct RestoreView: Codable, Sendable {
 /// The copy of a moved shard that its source group retains.
 public struct FormerCopyView: Codable, Sendable {
     public var group: UInt32
-    /// Wall clock in milliseconds since 1970 at which it is to be deleted.
+    /// When the copy is due to be deleted, in Unix milliseconds.
     public var until: UInt64
-    /// Why it is retained past that time.
+    /// Why the copy is retained past that time, or empty.
     public var note: String
 
     public init(group: UInt32, until: UInt64, note: String) {
@@ -239,7 +234,7 @@ public struct MoveMethodView: Codable, Sendable {
     }
 }
 
-/// What an operation on a shard works on.
+/// The shard and groups that a split, move or merge works on.
 public struct WorkView: Codable, Sendable {
     public var table: String
     public var shard: UInt32
@@ -251,9 +246,9 @@ public struct WorkView: Codable, Sendable {
     public var moving: UInt32?
     public var source: UInt32
     public var target: UInt32?
-    /// The move is being rolled back.
+    /// Whether the move is being rolled back.
     public var turned: Bool
-    /// Absent if nothing moves, and in a cluster in which all moves copy.
+    /// How the records move. Absent if nothing moves, and in a cluster in which all moves copy.
     public var method: MoveMethodView?
 
     public init(

@@ -5,7 +5,6 @@ import SecurityCore
 extension API {
     public struct Replace: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "replace", .operator, .plans, "Replace a node's replicas, in one group or in all")
 
@@ -13,7 +12,7 @@ extension API {
         public var group: UInt32?
         /// The target node; by default the controller chooses.
         public var with: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
 
         public init(node: String, group: UInt32? = nil, with: String? = nil, chosen: Bool? = nil) {
@@ -26,13 +25,12 @@ extension API {
 
     public struct AddReplica: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "replica.add", .operator, .plans, "Add a replica to an under-replicated group")
 
         public var group: UInt32
         public var node: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
 
         public init(group: UInt32, node: String? = nil, chosen: Bool? = nil) {
@@ -44,13 +42,12 @@ extension API {
 
     public struct RecoverGroup: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "group.revive", .admin, .plans,
             "Recover a group from permanent quorum loss; may lose writes")
 
         public var group: UInt32
-        /// The replica to recover from; by default the one with the longest log.
+        /// The node whose replica to recover from. By default it is the one with the longest log.
         public var node: String?
 
         public init(group: UInt32, node: String? = nil) {
@@ -74,7 +71,6 @@ extension API {
 
     public struct Drain: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "drain", .operator, .plans, "Move all replicas off a node")
 
@@ -99,7 +95,6 @@ extension API {
 
     public struct TransferLeader: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "transfer", .operator, .plans, "Transfer a group's leadership to another of its nodes")
 
@@ -114,7 +109,6 @@ extension API {
 
     public struct Rebalance: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "rebalance", .operator, .plans, "Balance replicas, load, data and leaders")
 
@@ -123,17 +117,16 @@ extension API {
 
     public struct Split: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "split", .operator, .plans, "Split a shard and move one half")
 
         public var table: String
         public var shard: UInt32?
-        /// A key, or `hash:N` in a HASH table.
+        /// The split point: a key, or `hash:N` in a HASH table.
         public var at: String?
-        /// A group ID, `new` or `none`; by default the controller chooses.
+        /// The target of one half: a group ID, `new` or `none`. By default the controller chooses.
         public var to: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
         /// Copy the records even if the groups share their disks.
         public var copy: Bool?
@@ -153,14 +146,13 @@ extension API {
 
     public struct Move: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "move", .operator, .plans, "Move a shard to another group")
 
         public var shard: UInt32
-        /// A group ID or `new`; by default the controller chooses.
+        /// The target: a group ID or `new`. By default the controller chooses.
         public var to: String?
-        /// Set in plans: the controller chose the target, not the operator.
+        /// True in a plan if the controller, not the operator, chose the target.
         public var chosen: Bool?
         /// Copy the records even if the groups share their disks.
         public var copy: Bool?
@@ -175,7 +167,6 @@ extension API {
 
     public struct Merge: PlannableRequest {
         public typealias Response = StartedView
-        public typealias Plan = PlanDocument
         public static let endpoint = Endpoint(
             "merge", .operator, .plans, "Merge a shard with the next shard of its table")
 

@@ -17,17 +17,8 @@ extension API {
         public var shard: UInt32?
         public var operation: UInt32?
 
-        public init(
-            name: String, words: String? = nil, table: String? = nil, node: String? = nil,
-            group: UInt32? = nil, shard: UInt32? = nil, operation: UInt32? = nil
-        ) {
+        public init(name: String) {
             self.name = name
-            self.words = words
-            self.table = table
-            self.node = node
-            self.group = group
-            self.shard = shard
-            self.operation = operation
         }
     }
 }
@@ -36,7 +27,7 @@ public struct RunbookView: Codable, Sendable {
     /// An active finding or alert.
     public struct Case: Codable, Sendable {
         public var code: String
-        /// Absent for alerts.
+        /// The severity of a finding. It is absent for alerts.
         public var severity: String?
         public var text: String
         public var advice: String?
@@ -58,19 +49,14 @@ public struct RunbookView: Codable, Sendable {
         public var example: String?
         /// The arguments of a diagnostic kvctl command. Clients must check that it is read-only before running it.
         public var words: [String]?
-        /// Present for mitigation commands whose progress the controller can tell.
+        /// The progress of a mitigation command, if the controller can determine it.
         public var step: StepView?
 
-        public init(
-            kind: String, text: String, comment: String? = nil, example: String? = nil,
-            words: [String]? = nil, step: StepView? = nil
-        ) {
+        public init(kind: String, text: String, comment: String? = nil, words: [String]? = nil) {
             self.kind = kind
             self.text = text
             self.comment = comment
-            self.example = example
             self.words = words
-            self.step = step
         }
     }
 
@@ -88,14 +74,13 @@ public struct RunbookView: Codable, Sendable {
     public var blocks: [Block]
 
     public init(
-        code: String, title: String, urgency: String, verdict: String, first: String? = nil,
-        cases: [Case], omitted: Int, names: [String: String], blocks: [Block]
+        code: String, title: String, urgency: String, verdict: String, cases: [Case], omitted: Int,
+        names: [String: String], blocks: [Block]
     ) {
         self.code = code
         self.title = title
         self.urgency = urgency
         self.verdict = verdict
-        self.first = first
         self.cases = cases
         self.omitted = omitted
         self.names = names
@@ -108,7 +93,7 @@ public struct StepView: Codable, Sendable {
     public var state: String
     /// Why the step is needless.
     public var reason: String?
-    /// The operation that is running it.
+    /// The ID of the operation that is carrying out the step.
     public var operation: UInt32?
     /// The request that performs the next step.
     public var verb: String?

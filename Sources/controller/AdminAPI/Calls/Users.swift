@@ -12,7 +12,6 @@ extension API {
     }
 
     public struct ChangeUser: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint(
             "user.change", .admin, .changes, "Create or change a user")
         public var name: String
@@ -43,7 +42,6 @@ extension API {
     }
 
     public struct RemoveUser: APIRequest {
-        public typealias Response = NothingView
         public static let endpoint = Endpoint("user.remove", .admin, .changes, "Remove a user")
         public var name: String
 
@@ -75,7 +73,7 @@ public struct UserView: Codable, Sendable {
 
     public var name: String
     public var enabled: Bool
-    /// Null for a user with data access only.
+    /// The user's role in administration, or null for a user with data access only.
     public var role: Nullable<String>
     public var rules: [Rule]
     /// The number of valid passwords.

@@ -17,21 +17,19 @@ extension ClusterViews {
                 "\(Shell.kvctl("replace", node.record.name)); keep the disk until that has finished"
             }
             for disk in node.disks where disk.state == .failed {
-                findings.append(
-                    Finding(
-                        .diskFault, .warning, about: [.node(node.record.name), .disk(disk.path)],
-                        text: "disk \(disk.path) of \(node.record.name) has failed",
-                        advice: replace, isKnownError: true))
+                findings.add(
+                    .diskFault, .warning, about: [.node(node.record.name), .disk(disk.path)],
+                    text: "disk \(disk.path) of \(node.record.name) has failed",
+                    advice: replace, isKnownError: true)
             }
             for disk in node.slowDisks(patience: controller.settings.degradedAfter) {
-                findings.append(
-                    Finding(
-                        .diskFault, .warning, about: [.node(node.record.name), .disk(disk.path)],
-                        text: "disk \(disk.path) of \(node.record.name) is slow",
-                        advice: disk.isIll
-                            ? "find what else uses the device; if nothing does: \(replace)"
-                            : "the cluster is slow as a whole: reduce the load, or check the storage that its nodes share"
-                    ))
+                findings.add(
+                    .diskFault, .warning, about: [.node(node.record.name), .disk(disk.path)],
+                    text: "disk \(disk.path) of \(node.record.name) is slow",
+                    advice: disk.isIll
+                        ? "find what else uses the device; if nothing does: \(replace)"
+                        : "the cluster is slow as a whole: reduce the load, or check the storage that its nodes share"
+                )
             }
             for (index, disk) in node.disks.enumerated() {
                 guard
@@ -60,7 +58,8 @@ extension ClusterViews {
         return findings
     }
 
-    /// Growth is summed over nodes, so a shared file system counts for each of them.
+    /// Reports when the cluster's disks will be full. `bytesPerDay` is summed over nodes, so a
+    /// shared file system counts for each of them.
     func capacityFinding(bytesPerDay: UInt64?) -> Finding? {
         guard bytesPerDay != nil else { return nil }
         var (space, dataBytes) = (ResourceUsage(used: 0, limit: 0), UInt64(0))

@@ -7,16 +7,14 @@ import SecurityCore
 import ShardCore
 
 extension ClusterViews {
-    /// `tables`: those with shards in a group.
+    /// Reports unavailable and degraded groups. `tables` returns the tables with shards in a group.
     func groupFindings(tables: (GroupID) -> [Subject]) -> [Finding] {
         var findings: [Finding] = []
         if controller.groups.isEmpty {
-            findings.append(
-                Finding(
-                    .noGroups, .critical,
-                    text: "no groups yet",
-                    advice: "start \(controller.settings.replicasDefault) nodes that are not spares"
-                ))
+            findings.add(
+                .noGroups, .critical,
+                text: "no groups yet",
+                advice: "start \(controller.settings.replicasDefault) nodes that are not spares")
         }
         let busy = Set(openOperations.map(\.record.group))
         var unavailable: [GroupStatus] = []
@@ -92,47 +90,43 @@ extension ClusterViews {
     private func lagFindings(tables: (GroupID) -> [Subject], busy: Set<GroupID>) -> [Finding] {
         var findings: [Finding] = []
         for lag in controller.lagging where !controller.burdenedGroups.contains(lag.group) {
-            findings.append(
-                Finding(
-                    .replicaLagging, .warning, about: [.group(lag.group), subject(lag.node)],
-                    related: tables(lag.group),
-                    text: "the replica of group \(lag.group) on \(nodeName(lag.node)) lags: it is "
-                        + "\(lag.reason), and \(lag.entries) entries behind now",
-                    advice: repairAdvice(for: [lag.replica], of: lag.group, busy: busy)
-                        ?? "check the disk and network of \(nodeName(lag.node)), or: kvctl replace "
-                        + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))"))
+            findings.add(
+                .replicaLagging, .warning, about: [.group(lag.group), subject(lag.node)],
+                related: tables(lag.group),
+                text: "the replica of group \(lag.group) on \(nodeName(lag.node)) lags: it is "
+                    + "\(lag.reason), and \(lag.entries) entries behind now",
+                advice: repairAdvice(for: [lag.replica], of: lag.group, busy: busy)
+                    ?? "check the disk and network of \(nodeName(lag.node)), or: kvctl replace "
+                    + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))")
         }
         for id in controller.burdenedGroups {
             let leader = controller.groups[id]?.leader.node ?? .none
-            findings.append(
-                Finding(
-                    .followersLagging, .warning, about: [.group(id)],
-                    related: [subject(leader)] + tables(id),
-                    text:
-                        "most followers of group \(id) are behind its leader on \(nodeName(leader))",
-                    advice:
-                        "the leader is overloaded: see kvctl load top, and transfer leadership: kvctl group transfer-leader \(id) NODE"
-                ))
+            findings.add(
+                .followersLagging, .warning, about: [.group(id)],
+                related: [subject(leader)] + tables(id),
+                text:
+                    "most followers of group \(id) are behind its leader on \(nodeName(leader))",
+                advice:
+                    "the leader is overloaded: see kvctl load top, and transfer leadership: kvctl group transfer-leader \(id) NODE"
+            )
         }
         for (replica, entries) in controller.stranded {
-            findings.append(
-                Finding(
-                    .strandedWrites, .warning,
-                    about: [.group(replica.group), subject(replica.node)],
-                    text:
-                        "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
-                        + (controller.groups[replica.group]?.record.isRaftGroup == false
-                            ? "may have writes that the group lacks"
-                            : "has \(entries) or more log entries that the group lacks"),
-                    advice:
-                        "recover the data that you need, then delete the replica: kvctl group release \(replica.group)"
-                ))
+            findings.add(
+                .strandedWrites, .warning,
+                about: [.group(replica.group), subject(replica.node)],
+                text:
+                    "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
+                    + (controller.groups[replica.group]?.record.isRaftGroup == false
+                        ? "may have writes that the group lacks"
+                        : "has \(entries) or more log entries that the group lacks"),
+                advice:
+                    "recover the data that you need, then delete the replica: kvctl group release \(replica.group)"
+            )
         }
         return findings
     }
 
     private func advice(toServe group: GroupStatus) -> String {
-        func names(_ nodes: [NodeID]) -> String { nodes.map(nodeName).joined(separator: ", ") }
         let hosts = group.record.placements.map(\.node)
         let wiped = hosts.filter { controller.nodes[$0]?.wasWiped == true }
         let away = hosts.filter { controller.nodes[$0]?.isLive != true && !wiped.contains($0) }
@@ -140,26 +134,27 @@ extension ClusterViews {
         let targets = (away + wiped).map { controller.nodes[$0]?.startTarget ?? nodeName($0) }
             .joined(separator: ", ")
         let start = targets.isEmpty ? "" : "start \(targets); "
-        let revive = "kvctl group unsafe-recover \(group.record.id)"
+        let recover = "kvctl group unsafe-recover \(group.record.id)"
         if !lacking.isEmpty {
             return
-                "writes are missing on \(names(lacking)), possibly because a disk was restored from an older copy: "
-                + "\(start)if no node has them any more: \(revive)"
+                "writes are missing on \(nodeNames(lacking)), possibly because a disk was restored from an older copy: "
+                + "\(start)if no node has them any more: \(recover)"
         }
         if 2 * wiped.count >= hosts.count {
-            return "\(names(wiped)) came back empty, so no majority is left: \(start)"
-                + "only if that data is lost for good: \(revive)"
+            return "\(nodeNames(wiped)) came back empty, so no majority is left: \(start)"
+                + "only if that data is lost for good: \(recover)"
         }
         if away.isEmpty {
             return group.record.isRaftGroup
                 ? "an election is in progress: retry in a second"
                 : "it is being created: retry in a second"
         }
-        return "start \(names(away))"
-            + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(revive)")
+        return "start \(nodeNames(away))"
+            + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(recover)")
     }
 
-    /// Nil if the only missing replicas are in maintenance, or are reported as lagging.
+    /// Reports a group's missing replicas. Nil if these are only in maintenance or reported as
+    /// lagging.
     private func underReplication(of group: GroupStatus, tables: [Subject], busy: Set<GroupID>)
         -> Finding?
     {
@@ -214,7 +209,7 @@ extension ClusterViews {
             advice: repairAdvice(for: lost, of: id, busy: busy) ?? remedy)
     }
 
-    /// For a group whose replicas are all active, but not all up to date.
+    /// Returns the advice for a group whose replicas are all active, but not all up to date.
     private func advice(toCatchUp group: GroupStatus) -> String {
         if group.reports.contains(where: { $0?.shortage != nil }) {
             return "it lacks the disk space to catch up (RK015)"

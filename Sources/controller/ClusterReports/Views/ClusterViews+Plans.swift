@@ -1,4 +1,4 @@
-// What requests would do, and what that rests on.
+// The plans of dry runs, and the cluster state on which each is based.
 
 import AdminAPI
 import ControllerCore
@@ -6,9 +6,9 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// The plan of a request, or why it is refused. Changes nothing.
+    /// Returns the plan of a request, or throws why it would be refused. It changes nothing.
     ///
-    /// - Precondition: a request of a kind that has plans.
+    /// - Precondition: The request is of a kind that has plans.
     public func plan(_ request: OperationRequest) throws(DatabaseError) -> PlanDocument {
         switch request {
         case .replace(let node, let group?, let with, let isNamed):
@@ -72,15 +72,17 @@ extension ClusterViews {
         }
     }
 
-    /// The records that `basis` names, as they are now.
+    /// Returns the current state of the shards and groups that a plan's `basis` names.
     public func current(_ basis: PlanBasis) -> PlanBasis {
         let shards = basis.shards.compactMap { controller.shards[ShardID($0.id)] }
         let groups = basis.groups.compactMap { group in
-            controller.groups[GroupID(group.id)].map { (status: $0, isLed: group.leader != nil) }
+            controller.groups[GroupID(group.id)].map {
+                (status: $0, hasLeader: group.leader != nil)
+            }
         }
         return PlanBasis(
             cluster: hex(controller.cluster), shards: shards.compactMap(state),
-            groups: groups.map { state($0.status, withLeader: $0.isLed) })
+            groups: groups.map { state($0.status, withLeader: $0.hasLeader) })
     }
 
     // MARK: Tables
@@ -109,8 +111,7 @@ extension ClusterViews {
                     + "table \(first.id) (\(sizes[0])) becomes \(second.name)",
                 "the requests continue by name; permissions and quotas stay with the names",
             ], pause: "one write in each group of the tables, and one to the metadata", bytes: 0,
-            seconds: 0,
-            groups: [], nodes: [], skipped: [])
+            seconds: 0)
     }
 
     // MARK: Replicas
@@ -143,19 +144,11 @@ extension ClusterViews {
                         : "takes the place of the one on \(nodeName(plan.old.node))"))
             for node in plan.isAddition ? [plan.node] : [plan.old.node, plan.node] { concern(node) }
             nodes.update(plan.node) { $0.after.bytes.value? += plan.bytes }
-            nodes.update(plan.old.node) { forecast in
-                forecast.after.bytes.value = forecast.after.bytes.value.map {
-                    $0 - min(plan.bytes, $0)
-                }
-            }
+            nodes.update(plan.old.node) { $0.after.bytes.reduce(by: plan.bytes) }
             if group.leader.node == plan.old.node {
                 isLeader = true
                 let load = controller.loads.operations(of: plan.group)
-                nodes.update(plan.old.node) { forecast in
-                    forecast.after.operations.value = forecast.after.operations.value.map {
-                        $0 - min(load, $0)
-                    }
-                }
+                nodes.update(plan.old.node) { $0.after.operations.reduce(by: load) }
                 let next = group.record.placements.map(\.node).filter { $0 != plan.old.node }
                 if let heir = controller.records.likelyLeader(on: next + [plan.node], after: heirs)
                 {
@@ -178,7 +171,7 @@ extension ClusterViews {
                 : "none",
             bytes: bytes, seconds: controller.records.secondsToCopy(replicas: plans),
             replacements: replacements(plans),
-            groups: [], nodes: Array(nodes.elements), skipped: [])
+            nodes: Array(nodes.elements))
     }
 
     private func replacements(_ plans: [Replacement]) -> [ReplacementView] {
@@ -198,19 +191,14 @@ extension ClusterViews {
     ) throws(DatabaseError) -> PlanDocument {
         let (leader, next) = try controller.records.planTransfer(of: id, to: node)
         let call = API.TransferLeader(group: id.rawValue, node: node)
-        var basis = PlanBasis(cluster: hex(controller.cluster))
-        if let group = controller.groups[id] {
-            basis.groups.append(state(group, withLeader: true))
-        }
+        let basis = basis(of: id, withLeader: true)
         let load = controller.loads.operations(of: id)
         var nodes = [leader.node, next.node].map { node in
             let figures = figures(of: node)
             return ForecastView(node: nodeName(node), before: figures, after: figures)
         }
         if leader.node != next.node {
-            nodes[0].after.operations.value = nodes[0].after.operations.value.map {
-                $0 - min(load, $0)
-            }
+            nodes[0].after.operations.reduce(by: load)
             nodes[1].after.operations.value? += load
         }
         var document = PlanDocument(
@@ -218,30 +206,22 @@ extension ClusterViews {
             madeAt: wallClock,
             summary: "moves the leader of group \(id) from \(nodeName(leader.node)) to \(node)",
             steps: ["\(nodeName(leader.node)) transfers leadership once \(node) has caught up"],
-            pause: "about 10 ms", bytes: 0, seconds: 0, groups: [], nodes: nodes, skipped: [])
+            pause: "about 10 ms", bytes: 0, seconds: 0, nodes: nodes)
         document.warning = controller.nodes[next.node]?.leadershipWarning(disk: next.disk)
         return document
     }
 
     private func document(_ plan: QuorumRecoveryPlan) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue, node: nodeName(plan.chosen.node))
-        var basis = PlanBasis(cluster: hex(controller.cluster))
-        if let group = controller.groups[plan.group] {
-            basis.groups.append(state(group, withLeader: true))
-        }
-        func names(_ replicas: [QuorumRecoveryPlan.Replica]) -> String {
-            replicas.map { nodeName($0.member.node) }.joined(separator: ", ")
-        }
-        let lost = names(plan.replicas.filter { !$0.isLeft && !$0.isLacking })
-        let lacking = names(plan.replicas.filter(\.isLacking))
+        let basis = basis(of: plan.group, withLeader: true)
+        let lost = nodeNames(
+            plan.replicas.filter { !$0.isLeft && !$0.isLacking }.map(\.member.node))
+        let lacking = nodeNames(plan.replicas.filter(\.isLacking).map(\.member.node))
         let entries = plan.replicas.map { replica in
             let state = replica.isLeft ? "left" : replica.isLacking ? "writes missing" : "lost"
             return "\(nodeName(replica.member.node)) (\(state)): "
                 + (replica.lastIndex.map { "entry \($0)" } ?? "not known")
         }
-        let caution =
-            "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
-            + "the writes that it accepts will be lost"
         let loss =
             plan.lostEntries > 0
             ? "\(plan.lostEntries) known entries, and any later ones"
@@ -254,7 +234,7 @@ extension ClusterViews {
             summary:
                 "recovers group \(plan.group) from its replica on \(nodeName(plan.chosen.node))",
             grounds: "the logs end at " + entries.joined(separator: ", "),
-            steps: (lost.isEmpty ? [] : [caution]) + [
+            steps: (lost.isEmpty ? [] : [Self.caution(lost)]) + [
                 "the group loses the writes that "
                     + (lost.isEmpty ? "this replica lacks" : "only \(lost) had") + ": \(loss)",
                 "shards that were created, split, merged or moved in the lost entries "
@@ -264,28 +244,21 @@ extension ClusterViews {
                 "a lost replica that returns is deleted, or kept and shown by doctor when it has "
                     + "writes that the group lacks",
                 "repair adds replicas until the group reaches its replication factor",
-            ], pause: "none: no node serves the group", bytes: 0, seconds: 0, groups: [],
-            nodes: [], skipped: [])
+            ], pause: "none: no node serves the group", bytes: 0, seconds: 0)
     }
 
     private func document(_ plan: OwnerLoss) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue)
-        var basis = PlanBasis(cluster: hex(controller.cluster))
-        if let group = controller.groups[plan.group] {
-            basis.groups.append(state(group, withLeader: false))
-        }
-        func names(_ placements: [Placement]) -> String {
-            placements.map { nodeName($0.node) }.joined(separator: ", ")
-        }
-        let lost = names(plan.lost)
+        let basis = basis(of: plan.group, withLeader: false)
+        let lost = nodeNames(plan.lost.map(\.node))
         return PlanDocument(
             request: call, basis: basis,
             madeAt: wallClock,
-            summary: "recovers group \(plan.group) from its replicas on \(names(plan.left))",
+            summary:
+                "recovers group \(plan.group) from its replicas on \(nodeNames(plan.left.map(\.node)))",
             grounds: "\(lost) \(plan.lost.count == 1 ? "is" : "are") lost",
             steps: [
-                "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
-                    + "the writes that it accepts will be lost",
+                Self.caution(lost),
                 plan.tables.isEmpty
                     ? "no acknowledged write is lost: each has a surviving replica"
                     : "writes that only \(lost) had are lost in the tables "
@@ -293,13 +266,23 @@ extension ClusterViews {
                 "a lost replica that returns is kept and shown by doctor, as it may have writes that the "
                     + "group lacks",
                 "repair adds replicas until the group reaches its replication factor",
-            ], pause: "none: reads and writes of the group fail until then", bytes: 0, seconds: 0,
-            groups: [], nodes: [], skipped: [])
+            ], pause: "none: reads and writes of the group fail until then", bytes: 0, seconds: 0)
+    }
+
+    private static func caution(_ lost: String) -> String {
+        "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
+            + "the writes that it accepts will be lost"
     }
 
     // MARK: Records
 
-    /// Bytes of the groups with a replica there, and requests to those that it leads.
+    private func basis(of id: GroupID, withLeader: Bool) -> PlanBasis {
+        PlanBasis(
+            cluster: hex(controller.cluster),
+            groups: controller.groups[id].map { [state($0, withLeader: withLeader)] } ?? [])
+    }
+
+    /// Returns the size of a node's replicas, and the request rate of the groups that it leads.
     private func figures(of node: NodeID) -> ForecastView.Figures {
         let load = controller.records.load(ofNode: node)
         return ForecastView.Figures(
@@ -324,5 +307,12 @@ extension ClusterViews {
 
     public func count(_ count: Int, _ noun: String) -> String {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
+    }
+}
+
+extension Nullable<UInt64> {
+    /// Subtracts `amount` from a known value, and stops at zero.
+    fileprivate mutating func reduce(by amount: UInt64) {
+        value = value.map { $0 - min(amount, $0) }
     }
 }

@@ -6,17 +6,17 @@ import KVBase
 import ShardCore
 
 struct EventChanges {
-    enum Thing: Hashable {
+    enum Item: Hashable {
         case setting(String)
         case node(NodeID)
         case weight(NodeID)
         case maintenance(NodeID)
-        /// The bound at which a shard begins.
+        /// The split point at which a shard begins.
         case cut(ShardID)
-        /// The group of a shard.
+        /// The group that serves a shard.
         case owner(ShardID)
         case replica(GroupID, NodeID)
-        case revival(GroupID)
+        case quorumRecovery(GroupID)
     }
 
     /// A value before and after. An empty value means that the object does not exist.
@@ -34,10 +34,10 @@ struct EventChanges {
     }
 
     private let since: UInt64
-    /// For look-up only, as the others.
-    private var changes: [Thing: Change] = [:]
+    /// The change of each item. The order of this and the other dictionaries is never used.
+    private var changes: [Item: Change] = [:]
     private(set) var cuts: [ShardID: Cut] = [:]
-    /// Shards that were merged away since `since`.
+    /// The shards that were merged away after `since`, by the split point at which they began.
     private var merged: [Cut: ShardID] = [:]
     /// The names of nodes that were removed.
     private(set) var names: [NodeID: String] = [:]
@@ -51,19 +51,19 @@ struct EventChanges {
     }
 
     /// The changes whose current value differs from the original one, in no order.
-    var net: [Thing: Change] { changes.filter { $0.value.then != $0.value.now } }
+    var net: [Item: Change] { changes.filter { $0.value.then != $0.value.now } }
 
-    /// `before` counts only without an earlier event: each new controller reports a down node again.
-    private mutating func record(_ thing: Thing, from before: String, to after: String, at: UInt64)
-    {
-        var change = changes[thing] ?? Change(then: before, now: before)
+    /// Records a new value. `before` is used only for an item's first event, because each new
+    /// controller reports a down node again.
+    private mutating func record(_ item: Item, from before: String, to after: String, at: UInt64) {
+        var change = changes[item] ?? Change(then: before, now: before)
         if at < since, change.at == nil {
             change.then = after
         } else if change.now != after {
             change.at = at
         }
         change.now = after
-        changes[thing] = change
+        changes[item] = change
     }
 
     private mutating func apply(_ decision: Decision) {
@@ -90,7 +90,7 @@ struct EventChanges {
         case .replicaAdded(let id, _): record(.replica(id, node), from: "", to: "there", at: at)
         case .quorumRecovered(let id, let left, let wanted, let isQuorumTable) where at >= since:
             let members = isQuorumTable ? "owners" : "replicas"
-            record(.revival(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
+            record(.quorumRecovery(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
         case .shardHandedOver(let shard, let from, let to, _, let isRollback):
             // The rollback may be all that the log has of a move.
             record(.owner(shard), from: "\(isRollback ? to : from)", to: "\(to)", at: at)
@@ -126,7 +126,7 @@ struct TableChanges {
         var at: UInt64
     }
 
-    /// By the names of the tables.
+    /// The change of each table, by name.
     private(set) var changes: [String: Change] = [:]
 
     /// `isWhole` means that `commands` is the cluster's entire history.
@@ -138,8 +138,8 @@ struct TableChanges {
         for command in commands
         where ["table.create", "table.grow", "table.drop"].contains(command.verb) {
             let arguments = Bytes(command.arguments.utf8)[...]
-            let isDone = command.outcome == "done" || LegacyText.isStillRunning(command.text)
-            guard isDone || command.outcome == "unknown", let name = Self.name(in: arguments)
+            let isDone = command.knownOutcome == .done || LegacyText.isStillRunning(command.text)
+            guard isDone || command.knownOutcome == .unknown, let name = Self.name(in: arguments)
             else { continue }
             let isLax =
                 command.verb == "table.grow"
@@ -157,18 +157,18 @@ struct TableChanges {
                 wereThere[event.name] = !event.isDrop
                 continue
             }
-            let told: Bool? = event.isSure ? event.isDrop : wereThere[event.name]
-            let unlessTold: Bool? = isWhole ? false : nil
+            let known: Bool? = event.isSure ? event.isDrop : wereThere[event.name]
+            let assumed: Bool? = isWhole ? false : nil
             var change =
-                changes[event.name] ?? Change(wasThere: told ?? unlessTold, at: event.at)
+                changes[event.name] ?? Change(wasThere: known ?? assumed, at: event.at)
             if event.isDrop || event.isSure { change.at = event.at }
             if event.isDrop, event.isSure { change.isDropped = true }
             changes[event.name] = change
         }
     }
 
-    /// Avoids a JSON decoder, because long arguments are stored truncated. Names are printable
-    /// ASCII, so a backslash only ever escapes the next character.
+    /// Extracts the argument `name` without a JSON decoder, because long arguments are stored
+    /// truncated. Names are printable ASCII, so a backslash only ever escapes the next character.
     private static func name(in arguments: ArraySlice<UInt8>) -> String? {
         let field = Bytes("\"name\":\"".utf8)
         guard let index = arguments.firstIndex(ofBytes: field) else { return nil }

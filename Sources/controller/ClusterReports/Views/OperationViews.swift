@@ -12,7 +12,8 @@ extension OperationView {
         millisecondsLeft.value = estimate.milliseconds
     }
 
-    /// Encoding the records, storing the bytes and reading them back count as a third each.
+    /// Sets the progress of a metadata snapshot. Encoding, storing and reading back count a third
+    /// each.
     fileprivate mutating func show(_ storing: SnapshotProgress) {
         let (third, done, total) = (storing.stage.rawValue, storing.done, storing.total)
         switch storing.stage {
@@ -78,8 +79,7 @@ extension ClusterViews {
         case .rebalance: addSteps(status, to: &view)
         case .split, .move, .merge: addCopy(status, to: &view)
         case .backup: if !record.isFinished, let storing { view.show(storing) }
-        case .verifyBackup: addReads(of: record, to: &view)
-        case .backupData, .verifyData: addReads(of: record, to: &view)
+        case .verifyBackup, .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
         case .swapTables: view.tables = record.swap.map { [$0.first.name, $0.second.name] }
         case .verifyTables:
@@ -92,7 +92,7 @@ extension ClusterViews {
         return view
     }
 
-    /// Objects of a backup that a verification has read.
+    /// Adds the progress of a backup verification, in objects read.
     private func addReads(of record: OperationRecord, to view: inout OperationView) {
         guard !record.isFinished,
             let verifying = verifying.first(where: { $0.operation == record.id }),
@@ -165,7 +165,7 @@ extension ClusterViews {
             method: work.method.map { MoveMethodView(of: $0) })
     }
 
-    /// Bytes and records that the target of a shard has.
+    /// Adds the progress of a split, move or merge: the bytes and records that the target has.
     private func addCopy(_ status: OperationStatus, to view: inout OperationView) {
         let record = status.record
         guard let work = record.work, work.moving != .none || work.bytes > 0 else { return }
@@ -196,7 +196,7 @@ extension ClusterViews {
         }
     }
 
-    /// Bytes of the groups that moved and of those that are still to move.
+    /// Adds the progress of a node replacement or drain, in bytes of the groups that have moved.
     private func addParts(_ record: OperationRecord, to view: inout OperationView) {
         guard !record.isFinished else { return }
         let parts = controller.storedOperations.filter { $0.record.parent == record.id }
@@ -264,7 +264,7 @@ extension ClusterViews {
     public func decisions(
         about subject: EventSubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
-        let chosen = annals().decisions.withVerdicts().filter { decision in
+        let chosen = datedEvents().decisions.withVerdicts().filter { decision in
             switch decision.kind {
             case .decision, .leaders, .daemon: break
             case .finding, .relief, .alert: return false

@@ -6,7 +6,7 @@ import HealthCore
 import KVBase
 import ShardCore
 
-/// What `kvctl cluster why` and `kvctl cluster events` are asked about.
+/// The object to which `kvctl cluster why` or `kvctl cluster events` is restricted.
 public enum EventSubject {
     case table(String)
     /// The id is `.none` if neither the cluster nor the log has a node of this name.
@@ -25,7 +25,7 @@ public enum EventSubject {
         }
     }
 
-    /// Whether the arguments of a command, as the audit log has them, name it.
+    /// Returns whether the JSON arguments of an audited command name this object.
     func isNamed(by verb: String, _ arguments: String) -> Bool {
         let fields: [String]
         switch self {
@@ -47,7 +47,7 @@ extension String {
     func mentions(_ words: String) -> Bool {
         let (text, part) = (Array(utf8), Array(words.utf8))
         guard !part.isEmpty, text.count >= part.count else { return false }
-        func isOfName(_ index: Int) -> Bool {
+        func isNameByte(_ index: Int) -> Bool {
             guard text.indices.contains(index) else { return false }
             let byte = text[index]
             return byte >= 0x80 || UInt8(ascii: "0")...UInt8(ascii: "9") ~= byte
@@ -56,7 +56,7 @@ extension String {
         }
         return (0...text.count - part.count).contains { start in
             text[start] == part[0] && text[start..<start + part.count].elementsEqual(part)
-                && !isOfName(start - 1) && !isOfName(start + part.count)
+                && !isNameByte(start - 1) && !isNameByte(start + part.count)
         }
     }
 }
@@ -64,7 +64,7 @@ extension String {
 /// An event log entry. A command or operation with several decisions appears once.
 public struct EventEntry {
     var command: AuditedCommandView?
-    /// In order.
+    /// The entry's decisions, oldest first.
     public var decisions: [Decision]
     /// The top-level operation that all of these decisions belong to.
     public var operation = OperationID.none
@@ -82,14 +82,15 @@ public struct EventEntry {
     public var isChange: Bool {
         guard operation == .none, let command else { return false }
         return (command.caller == "console" || command.caller.contains("@"))
-            && command.outcome != "refused"
+            && command.knownOutcome != .refused
             && !["console.login", "certs.issue"].contains(command.verb)
     }
 }
 
 /// A case-insensitive filter: an entry must contain all of these words.
 public struct EventWording {
-    /// The most words, since each is searched in thousands of texts on the event loop.
+    /// The most words in a search, since each is searched for in thousands of texts on the event
+    /// loop.
     private static let countMax = 8
     private static let bytesMax = 256
 
@@ -117,7 +118,7 @@ public struct EventWording {
             ]
         }
         let joined = texts.joined(separator: " ")
-        // By the tables of Unicode it takes many times as long.
+        // ASCII is lowercased directly, because Unicode case mapping is many times slower.
         let text =
             words.joined().allSatisfy { $0 < 0x80 }
             ? Bytes(joined.utf8).map { $0 &- UInt8(ascii: "A") < 26 ? $0 | 0x20 : $0 }
@@ -162,19 +163,20 @@ extension ClusterViews {
 
     /// The names of removed nodes, as far as the event log still has them.
     public var forgottenNodes: [NodeID: String] {
-        let told = controller.storedDecisions.filter {
+        let mentions = controller.storedDecisions.filter {
             $0.nodes.contains { controller.nodes[$0] == nil }
         }
-        return EventChanges(told, since: 0).names
+        return EventChanges(mentions, since: 0).names
     }
 
-    /// Bounds a name, since it is searched in thousands of texts on the event loop.
+    /// Returns `name` unless it is too long: it is searched for in thousands of texts on the event
+    /// loop.
     private func checked(
-        _ name: String, of thing: String, bytesMax: Int
+        _ name: String, of item: String, bytesMax: Int
     ) throws(DatabaseError) -> String {
         guard name.utf8.count <= bytesMax else {
             throw DatabaseError(
-                .refused, "there is no \(thing) with a name of more than \(bytesMax) bytes")
+                .refused, "there is no \(item) with a name of more than \(bytesMax) bytes")
         }
         return name
     }
@@ -224,7 +226,8 @@ extension ClusterViews {
         }
     }
 
-    /// Decisions name the shard that an operation began with; the others of its work count too.
+    /// Returns whether the decision's operation involves `shard`. The decision names only its first
+    /// one.
     private func works(_ decision: Decision, on shard: ShardID) -> Bool {
         controller.records.storedOperation(decision.operation)?.record.work?.names(shard) == true
     }
@@ -238,15 +241,16 @@ extension ClusterViews {
         return table.flatMap { controller.tables[$0]?.name } == name
     }
 
-    // MARK: The story
+    // MARK: Entries
 
-    /// With `steps`, each decision is a separate entry.
+    /// Returns the matching entries of the event log. With `steps`, each decision is a separate
+    /// entry.
     public func entries(
         _ commands: [AuditedCommandView], about subject: EventSubject?, steps: Bool,
         where isAsked: (UInt64) -> Bool
     ) -> [EventEntry] {
         let groups = subject.flatMap(groupsOfTable) ?? []
-        return EventEntry.list(annals(commands), steps: steps, root: root).filter { entry in
+        return EventEntry.list(datedEvents(commands), steps: steps, root: root).filter { entry in
             guard isAsked(entry.at) || entry.decisions.contains(where: { isAsked($0.at) }) else {
                 return false
             }
@@ -301,9 +305,9 @@ extension ClusterViews {
 extension EventEntry {
     /// Returns the entries in time order. `root` maps an operation to its top-level parent.
     public static func list(
-        _ annals: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
+        _ datedEvents: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
     ) -> [EventEntry] {
-        let (commands, decisions) = (annals.commands, annals.decisions)
+        let (commands, decisions) = (datedEvents.commands, datedEvents.decisions)
         var entries = commands.map { EventEntry(command: $0, decisions: []) }
         // For look-up only.
         var ofCommand: [UInt64: Int] = [:]

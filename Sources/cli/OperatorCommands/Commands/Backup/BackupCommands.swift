@@ -58,7 +58,7 @@ enum BackupCommands {
         Command(
             path: ["backup", "show"],
             summary: "show the backed-up metadata at a revision or point in time",
-            flags: BackupSource.flags + [BackupSource.momentFlag],
+            flags: BackupSource.flags + [BackupSource.recoveryPointFlag],
             examples: [
                 "backup show --from /var/backups/rangekeeper",
                 "backup show --from /var/backups/rangekeeper --at 2026-03-01T12:00:00Z",
@@ -102,8 +102,9 @@ enum BackupCommands {
         let isDataOnly = BackupScope.requested(invocation) == .data
         let data = isDataOnly ? try cluster.call(API.DataBackupStatus()) : nil
         let overview = try BackupOverview(BackupScope(.all, cluster), cluster)
-        invocation.output.print(data?.json ?? overview.json) { palette in overview.kit(palette) }
-        return .ok
+        return invocation.output.print(data?.json ?? overview.json) { palette in
+            overview.kit(palette)
+        }
     }
 
     private static func backUpNow(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -115,7 +116,7 @@ enum BackupCommands {
                 return operationPart(started, invocation, code: .ok)
             }
             let end = try OperationWatch(cluster, id).run()
-            return operationPart(end, invocation, code: end.step == "done" ? .ok : .failure)
+            return operationPart(end, invocation, code: end.knownStep == .done ? .ok : .failure)
         }
         return try BackupScope(invocation, cluster).run(invocation) { () throws(Failure) in
             try part(API.BackUpMetadata())
@@ -126,26 +127,22 @@ enum BackupCommands {
 
     private static func listBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let source = try BackupSource(invocation) {
-            invocation.output.print(local: try source.list(), BackupReport.list)
-        } else {
-            let list = try BackupJob.onMetadata(API.ListBackup(), Cluster(invocation))
-            invocation.output.print(list, BackupReport.list)
+            return invocation.output.print(local: try source.list(), BackupReport.list)
         }
-        return .ok
+        let list = try BackupJob.onMetadata(API.ListBackup(), Cluster(invocation))
+        return invocation.output.print(list, BackupReport.list)
     }
 
     private static func showBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let recoveryPoint = try invocation.moment()
+        let recoveryPoint = try invocation.metadataRecoveryPoint()
         if let source = try BackupSource(invocation) {
             let contents = try source.show(recoveryPoint, BackupJob.showProgress)
             ProgressLine.clear()
-            invocation.output.print(local: contents, BackupReport.contents)
-        } else {
-            let contents = try BackupJob.onMetadata(
-                API.ShowBackup(at: recoveryPoint.text), Cluster(invocation))
-            invocation.output.print(contents, BackupReport.contents)
+            return invocation.output.print(local: contents, BackupReport.contents)
         }
-        return .ok
+        let contents = try BackupJob.onMetadata(
+            API.ShowBackup(at: recoveryPoint.text), Cluster(invocation))
+        return invocation.output.print(contents, BackupReport.contents)
     }
 
     private static func verifyBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -153,9 +150,7 @@ enum BackupCommands {
         // In the other scopes, releases have ignored the credentials and the key without --from.
         let isDataOnly = BackupScope.requested(invocation) == .data
         let sourceFlags = (isDataOnly ? ["credentials", "key"] : []) + ["cluster"]
-        if let flag = sourceFlags.first(where: invocation.has) {
-            throw invocation.usage("--\(flag) requires --from")
-        }
+        try invocation.reject(sourceFlags, "requires --from")
         return try BackupScope(invocation, Cluster(invocation)).run(invocation) {
             () throws(Failure) in
             try verify(
@@ -172,9 +167,7 @@ enum BackupCommands {
     private static func verifyBackup(_ source: BackupSource, _ invocation: Invocation)
         throws(Failure) -> ExitCode
     {
-        guard !invocation.has("no-wait") else {
-            throw invocation.usage("--no-wait cannot be used with --from")
-        }
+        try invocation.reject(["no-wait"], "cannot be used with --from")
         let palette = Palette(invocation)
         return try BackupScope(invocation, source).run(invocation) { () throws(Failure) in
             guard source.hasMetadata else {
@@ -201,7 +194,7 @@ enum BackupCommands {
 
     // MARK: Helpers
 
-    /// Has the controller verify a backup.
+    /// Starts the verification of a backup on the controller, and waits for its result.
     private static func verify<Start: APIRequest, Fetch: APIRequest>(
         _ request: Start, result fetch: (UInt32) -> Fetch, _ invocation: Invocation,
         _ render: (Fetch.Response, Palette) -> [String], exitCode: (Fetch.Response) -> ExitCode
@@ -216,7 +209,8 @@ enum BackupCommands {
         do throws(Failure) {
             result = try cluster.call(fetch(id))
         } catch {
-            throw end.step == "done" ? error : Failure(.failure, "operation \(id): \(end.outcome)")
+            throw end.knownStep == .done
+                ? error : Failure(.failure, "operation \(id): \(end.outcome)")
         }
         return BackupScope.Part(
             json: result.json, lines: render(result.body, Palette(invocation)),
@@ -263,21 +257,17 @@ enum BackupReport {
     }
 
     static func list(_ list: BackupListView, _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .number("REVISION"), .text("SNAPSHOT OF"), .number("LOGS"), .number("THROUGH"),
-            .text("OF"),
-        ])
-        for snapshot in list.snapshots {
-            table.add([
+        let columns: [TextTable.Column] = [
+            .number("REVISION"), "SNAPSHOT OF", .number("LOGS"), .number("THROUGH"), "OF",
+        ]
+        let table = palette.table(list.snapshots, columns) { snapshot in
+            [
                 "\(snapshot.revision)", Clock.text(snapshot.at), "\(snapshot.logs)",
                 "\(snapshot.through)", Clock.text(snapshot.throughAt),
-            ])
+            ]
         }
-        var lines = table.lines(palette) + [spans(list.spans)]
-        for name in list.strangers {
-            lines.append(palette.warning("\(name) is not a backup object"))
-        }
-        return lines
+        return table + [spans(list.spans)]
+            + list.strangers.map { palette.warning("\($0) is not a backup object") }
     }
 
     static func contents(_ contents: BackupContentsView, _ palette: Palette) -> [String] {
@@ -291,21 +281,15 @@ enum BackupReport {
                 + "\(Quantity.of(summary.openOperations, "operation")) under way",
             "nodes: \(nodes)",
         ]
-        for damaged in contents.damaged {
-            lines.append(
-                palette.warning("\(damaged); this revision was rebuilt from other objects"))
+        lines += contents.damaged.map {
+            palette.warning("\($0); this revision was rebuilt from other objects")
         }
         if let doubt = contents.doubt { lines.append(palette.warning(doubt)) }
-        var table = TextTable([
-            .text("TABLE"), .number("ID"), .text("STATE"), .number("SHARDS"),
-        ])
-        for entry in summary.tables {
-            table.add([
-                entry.name, "\(entry.id)", entry.state, "\(entry.shards)",
-            ])
-        }
-        lines += table.lines(palette)
+        let columns: [TextTable.Column] = ["TABLE", .number("ID"), "STATE", .number("SHARDS")]
         return lines
+            + palette.table(summary.tables, columns) {
+                [$0.name, "\($0.id)", $0.state, "\($0.shards)"]
+            }
     }
 
     static func verification(_ result: BackupVerificationView, _ palette: Palette) -> [String] {
@@ -319,16 +303,15 @@ enum BackupReport {
                 + (!findings.isEmpty
                     ? ": " + palette.bad(Quantity.of(findings.count, "finding"))
                     : isEmpty ? "" : ": " + palette.good("all intact")))
-        let gaps = result.gaps
-        if !gaps.isEmpty {
+        if !result.gaps.isEmpty {
             lines.append(
-                palette.warning("revisions that were never stored: \(ranges(gaps))"))
+                palette.warning("revisions that were never stored: \(ranges(result.gaps))"))
         }
         lines.append(isEmpty ? palette.bad(spans(result.spans)) : spans(result.spans))
         return lines
     }
 
-    /// `1 to 5, 8`.
+    /// Formats ranges of revisions, such as `1 to 5, 8`.
     private static func ranges(_ spans: [BackupSpanView]) -> String {
         spans.map {
             $0.from == $0.to ? "\($0.from)" : "\($0.from) to \($0.to)"

@@ -18,10 +18,10 @@ struct BackupSource {
         ),
         .option("key", "FILE", "encryption key file of the backup (the daemons' backup.key)"),
     ]
-    /// For commands that read both backups.
+    /// An additional flag for the commands that read both backups.
     static let dataFlag = Flag.option(
         "data-from", "LOCATION", "the data backup, if it has its own destination (data-backup.to)")
-    static let momentFlag = Flag.option(
+    static let recoveryPointFlag = Flag.option(
         "at", "REVISION|TIME",
         "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"
     )
@@ -30,14 +30,14 @@ struct BackupSource {
     let archive: BackupArchive
     /// False if `--from` names only a data backup.
     let hasMetadata: Bool
-    /// A directory or `s3://` URL; nil if `--from` names only a metadata backup.
+    /// The directory or `s3://` URL of the data backup. Nil if there is only a metadata backup.
     let dataLocation: String?
     /// The path given with `--credentials`.
     let credentials: String?
     let keys: ArchiveKeys
     var location: String { archive.destination.description }
 
-    /// Nil without `--from`.
+    /// Opens the backup that `--from` or `--data-from` names. Returns nil without these flags.
     init?(_ invocation: Invocation) throws(Failure) {
         let separateData = invocation.string("data-from")
         guard let location = invocation.string("from") ?? separateData else { return nil }
@@ -46,9 +46,7 @@ struct BackupSource {
         keys = try Self.readKeys(invocation.string("key"))
         // Rejects an invalid location before it is searched.
         _ = try Self.open(location, credentials: credentials)
-        let found = try failing { () throws(DatabaseError) in
-            try BackupLocations(at: location, credentials: credentials)
-        }
+        let found = try failing(library: BackupLocations(at: location, credentials: credentials))
         hasMetadata = found.metadata != nil
         dataLocation = separateData ?? found.data
         archive = BackupArchive(
@@ -64,42 +62,37 @@ struct BackupSource {
     }
 
     static func open(_ location: String, credentials: String?) throws(Failure) -> any ObjectStore {
-        try failing { () throws(DatabaseError) -> any ObjectStore in
-            do throws(DatabaseError) {
-                return try ObjectStoreLocation.open(location, credentials: credentials)
-            } catch {
-                // No request was sent yet: the command lacks credentials.
-                throw error.code == .unauthenticated
-                    ? DatabaseError(.invalidRequest, error.message) : error
-            }
+        do throws(DatabaseError) {
+            return try ObjectStoreLocation.open(location, credentials: credentials)
+        } catch {
+            // No request was sent yet: the command lacks credentials.
+            throw error.code == .unauthenticated
+                ? Failure(.usage, error.message) : Failure(library: error)
         }
     }
 
     func list() throws(Failure) -> BackupListView {
-        try failing { () throws(DatabaseError) in
-            BackupListView(try archive.catalog(), destination: location)
-        }
+        try failing(library: BackupListView(try archive.catalog(), destination: location))
     }
 
     func show(
         _ recoveryPoint: BackupPoint, _ progress: (Int, Int) -> Void
     ) throws(Failure) -> BackupContentsView {
-        try failing { () throws(DatabaseError) in
-            let state = try archive.state(at: recoveryPoint, now: Clock.now, progress: progress)
-            return try BackupContentsView(state, destination: location)
-        }
+        let state = try failing(
+            library: archive.state(at: recoveryPoint, now: Clock.now, progress: progress))
+        return try failing(library: BackupContentsView(state, destination: location))
     }
 
     func verify(_ progress: (Int, Int) -> Void) throws(Failure) -> BackupVerificationView {
-        try failing { () throws(DatabaseError) in
-            BackupVerificationView(try archive.verify(progress: progress), destination: location)
-        }
+        try failing(
+            library: BackupVerificationView(
+                try archive.verify(progress: progress), destination: location))
     }
 }
 
 extension Invocation {
-    /// What `--at` names.
-    func moment() throws(Failure) -> BackupPoint {
+    /// Parses `--at` as a revision or time in the metadata backup. The default is the newest.
+    func metadataRecoveryPoint() throws(Failure) -> BackupPoint {
         guard let text = string("at") else { return .newest }
         if let revision = UInt64(text) { return .revision(Revision(revision)) }
         if let date = Clock.date(text) {
@@ -115,15 +108,19 @@ extension Invocation {
     }
 }
 
-/// Turns what the database's own libraries throw into a `Failure`.
-func failing<Result>(
-    library body: () throws(DatabaseError) -> Result
-) throws(Failure) -> Result {
-    do throws(DatabaseError) {
-        return try body()
-    } catch {
-        throw error.fault == .newer
+extension Failure {
+    /// Converts an error of the database's own libraries.
+    init(library error: DatabaseError) {
+        self =
+            error.fault == .newer
             ? Failure(.newer, error.message)
             : Failure(ClientError(.answered(error.code), error.message))
     }
+}
+
+/// Evaluates a call of the database's own libraries, and converts its error to a `Failure`.
+func failing<Result>(
+    library body: @autoclosure () throws(DatabaseError) -> Result
+) throws(Failure) -> Result {
+    do throws(DatabaseError) { return try body() } catch { throw Failure(library: error) }
 }

@@ -15,7 +15,10 @@ enum RecoveryPointCommands {
             path: ["backup", "points"],
             summary: "list the recovery window of each table, and the flushes and drops",
             examples: ["backup points --dir /tmp/rk", "backup points --dir /tmp/rk -o json"],
-            run: listDataBackup),
+            run: { (invocation) throws(Failure) in
+                let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
+                return invocation.output.print(list, DataBackupReport.list)
+            }),
         Command(
             path: ["backup", "drill"],
             summary: "test the backup: restore a table, compare it, and drop the copy",
@@ -36,7 +39,8 @@ enum RecoveryPointCommands {
             path: ["backup", "keep"],
             summary: "keep a recovery point beyond the retention period",
             flags: [
-                momentFlag, .option("note", "TEXT", "a reason, shown by kvctl backup points"),
+                recoveryPointFlag,
+                .option("note", "TEXT", "a reason, shown by kvctl backup points"),
                 .toggle(
                     "end",
                     "release the recovery point; pass --at as kvctl backup points shows it"),
@@ -55,7 +59,7 @@ enum RecoveryPointCommands {
                 """,
             positionals: [Positional(name: "TABLE")],
             flags: [
-                momentFlag, .option("as", "NAME", "name of the restored table"),
+                recoveryPointFlag, .option("as", "NAME", "name of the restored table"),
                 .option("from", "KEY", "first key to restore (inclusive)"),
                 .option("to", "KEY", "end of the key range (exclusive)"),
                 .toggle("dry-run", "show the plan without restoring"),
@@ -68,18 +72,12 @@ enum RecoveryPointCommands {
             ], run: restoreTable),
     ]
 
-    private static let momentFlag = Flag.option(
+    private static let recoveryPointFlag = Flag.option(
         "at", "TIME|SEQUENCER",
         "a time with its zone (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
     )
 
     // MARK: Recovery points
-
-    private static func listDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
-        invocation.output.print(list, DataBackupReport.list)
-        return .ok
-    }
 
     private static func pinRecoveryPoint(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let request = API.KeepRecoveryPoint(
@@ -98,8 +96,8 @@ enum RecoveryPointCommands {
         guard let name = invocation.string("as") else {
             throw invocation.usage("--as is required: the name of the restored table")
         }
-        if invocation.has("dry-run"), invocation.has("wait") {
-            throw invocation.usage("--wait cannot be used with --dry-run")
+        if invocation.has("dry-run") {
+            try invocation.reject(["wait"], "cannot be used with --dry-run")
         }
         let request = API.PlanTableRestore(
             table: invocation.positionals[0], name: name, at: try invocation.recoveryPoint(),
@@ -111,8 +109,7 @@ enum RecoveryPointCommands {
             EarlierFlush.warn(of: plan.table, before: plan.moment, cluster)
         }
         guard !invocation.has("dry-run") else {
-            invocation.output.print(plan, DataBackupReport.plan)
-            return .ok
+            return invocation.output.print(plan, DataBackupReport.plan)
         }
         if Deletion.Kind.allCases.contains(where: { invocation.has($0.pointName) }) {
             Terminal.say("recovery point: \(Clock.text(plan.at))")
@@ -136,8 +133,7 @@ enum DataBackupReport {
             : lag < 1_000
                 ? "less than a second"
                 : "the last \(Quantity.duration(seconds: Double(lag) / 1_000))"
-        let oldest = status.oldest
-        let reach = oldest > 0 ? "to \(Clock.text(oldest))" : "not known yet"
+        let reach = status.oldest > 0 ? "to \(Clock.text(status.oldest))" : "not known yet"
         var lines = [
             "destination  \(status.destination)"
                 + (status.isEncrypted ? ", encrypted" : ", not encrypted"),
@@ -157,13 +153,12 @@ enum DataBackupReport {
             lines.append("retention    " + palette.warning(status.retentionProblem))
         }
         if let gap = status.gap.value {
-            let since = gap.since
             lines.append(
                 "gap          "
                     + palette.warning(
-                        (since == 0
+                        (gap.since == 0
                             ? "first full copy pending: "
-                            : "no recovery point since \(Clock.text(since)) for: ")
+                            : "no recovery point since \(Clock.text(gap.since)) for: ")
                             + gap.tables.joined(separator: ", "))
                     + "; a new full backup should finish by \(Clock.text(gap.until))")
         }
@@ -180,65 +175,55 @@ enum DataBackupReport {
                     "without backup.destination or data-backup.to: \(without.joined(separator: ", "))"
                 ))
         }
-        var table = TextTable([
-            .number("GROUP"), .text("SENT BY"), .number("AT RISK"), .number("RANGES LACKING"),
-        ])
-        for group in status.groups {
+        let columns: [TextTable.Column] = [
+            .number("GROUP"), "SENT BY", .number("AT RISK"), .number("RANGES LACKING"),
+        ]
+        let table = palette.table(status.groups, columns) { group in
             let lag = Double(group.lagMillis) / 1_000
-            table.add([
+            return [
                 "\(group.group)", group.node.value ?? "none",
                 lag < 1 ? "< 1 s" : Quantity.duration(seconds: lag), "\(group.pagesDue)",
-            ])
+            ]
         }
-        return lines + [""] + table.lines(palette)
+        return lines + [""] + table
     }
 
     private static func trial(_ trial: TrialView?, _ palette: Palette) -> String {
         guard let trial else { return "not yet" }
-        let outcome = trial.outcome
         return Clock.text(trial.endedAt) + ": "
-            + (trial.succeeded ? palette.good(outcome) : palette.bad(outcome))
+            + (trial.succeeded ? palette.good(trial.outcome) : palette.bad(trial.outcome))
     }
 
     static func list(_ list: DataBackupListView, _ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("TABLE"), .number("ID"), .text("KIND"), .text("DROPPED"), .text("FROM"),
-            .text("TO"),
-        ])
-        for entry in list.tables {
-            let until = entry.until
+        let columns: [TextTable.Column] = ["TABLE", .number("ID"), "KIND", "DROPPED", "FROM", "TO"]
+        let table = palette.table(list.tables, columns) { entry in
             let oldest = entry.oldest
-            table.add([
+            return [
                 entry.name, "\(entry.id)",
                 "\(entry.partitioning) \(entry.engine)",
-                until == 0 ? "-" : Clock.text(until),
+                entry.until == 0 ? "-" : Clock.text(entry.until),
                 oldest == 0 ? palette.bad("nothing") : Clock.text(oldest),
                 oldest == 0 ? "-" : Clock.text(entry.newest),
-            ])
+            ]
         }
-        var lines = table.lines(palette)
-        for kept in list.kept {
-            lines.append(
-                "kept: \(Clock.text(kept.at)) \(kept.moment) \(kept.note)")
-        }
-        for name in list.unusable {
-            lines.append(palette.warning("\(name) is damaged or missing"))
-        }
-        return lines + deletions(list.deletions ?? [], palette)
+        let kept = list.kept.map { "kept: \(Clock.text($0.at)) \($0.moment) \($0.note)" }
+        let unusable = list.unusable.map { palette.warning("\($0) is damaged or missing") }
+        return table + kept + unusable + deletions(list.deletions ?? [], palette)
     }
 
     private static func deletions(
         _ all: [DataBackupListView.DeletionLine], _ palette: Palette
     ) -> [String] {
         guard !all.isEmpty else { return [] }
-        var table = TextTable([.text("EVENT"), .text("OF"), .text("TIME"), .text("UNDO WITH --at")])
         let shown = all.prefix(20)
-        for line in shown { table.add([line.kind, line.table, Clock.text(line.at), line.point]) }
-        return [""] + table.lines(palette)
+        let table = palette.table(shown, ["EVENT", "OF", "TIME", "UNDO WITH --at"]) { line in
+            [line.kind, line.table, Clock.text(line.at), line.point]
+        }
+        return [""] + table
             + (all.count > shown.count ? ["-o json lists earlier ones"] : [])
     }
 
-    /// Adds the time to a point such as `before-flush:SEQUENCER`.
+    /// Formats a recovery point such as `before-flush:SEQUENCER` together with its time.
     static func describe(_ point: String) -> String {
         guard let sequencer = EarlierFlush.sequencer(in: point) else {
             return point
@@ -247,10 +232,7 @@ enum DataBackupReport {
     }
 
     static func plan(_ plan: RestorePlanView, _ palette: Palette) -> [String] {
-        let time = plan.seconds.value.map {
-            "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
-        }
-        return [
+        [
             palette.strong("plan")
                 + ": table \(plan.table) of \(Clock.text(plan.at)) as "
                 + plan.name,
@@ -260,7 +242,7 @@ enum DataBackupReport {
                 + "\(plan.replicas) replicas"
                 + (plan.isLeaderless ? ", quorum table" : ""),
             "  reads    \(Quantity.bytes(plan.bytes))",
-            "  takes    " + (time ?? "unknown: no copy has been timed yet"),
+            PlanReport.durationLine(seconds: plan.seconds.value),
         ] + (plan.mayLack.value.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
 }

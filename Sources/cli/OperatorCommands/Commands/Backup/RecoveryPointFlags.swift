@@ -18,43 +18,41 @@ extension Invocation {
         has("at") || Deletion.Kind.allCases.contains { has($0.pointName) }
     }
 
-    /// The recovery point is the one before a flush or drop.
+    /// Returns whether the flags select the recovery point just before a flush or drop.
     func selectsDeletion() throws(Failure) -> Bool {
         guard hasRecoveryPoint else { return false }
         let point = try recoveryPoint()
         return Deletion.Kind.allCases.contains { point.hasPrefix($0.pointName) }
     }
 
-    /// What `--at`, `--before-flush` and `--before-drop` name, as controllers read it.
+    /// Converts `--at`, `--before-flush` and `--before-drop` to the API's argument `at`.
     func recoveryPoint() throws(Failure) -> String {
         let names = Deletion.Kind.allCases.map(\.pointName)
         let given = names.filter { has($0) }
-        guard given.count < 2 else {
-            throw usage("--before-flush cannot be used with --before-drop")
-        }
+        try require(given.count < 2, "--before-flush cannot be used with --before-drop")
         if let name = given.first { return has("at") ? "\(name):\(try dataRecoveryPoint())" : name }
-        // As kvctl backup points shows it.
+        // `kvctl backup points` prints names such as `before-flush:SEQUENCER`.
         if let text = string("at"), names.contains(where: { text.hasPrefix("\($0):") }) {
             return text
         }
         return try dataRecoveryPoint()
     }
 
-    /// What `--at` names, as controllers read it.
+    /// Converts `--at` alone to the API's argument `at`: a sequencer, `ago:` or `time:`.
     func dataRecoveryPoint() throws(Failure) -> String {
         guard let text = string("at") else {
             throw usage("--at is required: a time, how long ago, or a sequencer")
         }
         if let sequencer = Sequencer(text) { return "\(sequencer)" }
-        // By the cluster's clock: the one here may be wrong.
+        // The controller resolves a relative time, because this machine's clock may be wrong.
         if let ago = Quantity.distance(text) {
             return "ago:\(UInt64(ago * 1_000))"
         }
-        // As the controllers write times.
+        // A time with milliseconds, as controllers print it, is not rounded up.
         if text.contains("."), let date = Clock.date(text) {
             return "time:\(UInt64(date.timeIntervalSince1970 * 1_000 + 0.5))"
         }
-        guard case .time(let time) = try? moment() else {
+        guard case .time(let time) = try? metadataRecoveryPoint() else {
             throw usage(
                 "--at takes a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), how long ago "
                     + "(10m), or a sequencer, not '\(text)'")

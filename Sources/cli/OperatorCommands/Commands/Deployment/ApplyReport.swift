@@ -5,10 +5,11 @@ import DeployCore
 import KVBase
 import Quantities
 
-/// With `-o json`, the text goes to standard error, and one document follows at the end.
+/// Prints the plan and outcome of `cluster apply`. With `-o json` the text goes to standard error,
+/// and one document follows at the end.
 struct ApplyReport {
     var hasStarted = false
-    /// Set if the operator still has to log in.
+    /// The command that logs the operator in, if that is still necessary.
     var loginCommand: String?
     private let topology: Topology
     private let wantsJSON: Bool
@@ -62,7 +63,7 @@ struct ApplyReport {
     mutating func finish(_ plan: ApplyPlan, _ cluster: ClusterFacts, context: String?) {
         fields["complete"] = .bool(plan.unreachable.isEmpty)
         fields["verdict"] = .string(cluster.verdict)
-        fields["context"] = context.map(JSONValue.string) ?? .null
+        fields["context"] = .text(context)
         let counts = [
             Quantity.of(cluster.controllers.count, "controller"),
             Quantity.of(cluster.nodes.count, "node"),
@@ -122,7 +123,7 @@ struct ApplyReport {
         for line in lines { if wantsJSON { Terminal.say(line) } else { Terminal.data(line) } }
     }
 
-    /// A remark that several hosts share is printed once.
+    /// Formats remarks. One that several hosts share is printed once.
     private func lines(_ remarks: [ApplyRemark], _ label: String) -> [String] {
         remarks.flatMap { remark -> [String] in
             let same = remarks.filter { ($0.text, $0.details) == (remark.text, remark.details) }
@@ -144,10 +145,9 @@ struct ApplyReport {
     private static func json(
         _ key: String, _ kind: String, _ host: String?, _ text: String, _ details: [String]
     ) -> JSONValue {
-        .object([
-            key: .string(kind), "host": host.map(JSONValue.string) ?? .null,
-            "message": .string(text),
-            "diff": .array(details.map(JSONValue.string)),
-        ])
+        [
+            key: .string(kind), "host": .text(host), "message": .string(text),
+            "diff": .texts(details),
+        ]
     }
 }

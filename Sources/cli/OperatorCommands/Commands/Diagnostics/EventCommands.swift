@@ -80,7 +80,7 @@ enum EventCommands {
         }
     }
 
-    /// Much may have happened beside what was asked for.
+    /// Returns the message for an empty result. It names the filters, which may have hidden events.
     private static func emptyMessage(_ invocation: Invocation) -> String {
         let subject = invocation.positionals.joined(separator: " ")
         let conditions = [
@@ -96,9 +96,8 @@ enum EventCommands {
     private static func compare(
         _ request: API.CompareState, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
-        if let other = ["since", "until", "kind", "steps", "search"].first(where: invocation.has) {
-            throw invocation.usage("--\(other) cannot be combined with --compare")
-        }
+        try invocation.reject(
+            ["since", "until", "kind", "steps", "search"], "cannot be combined with --compare")
         return try invocation.output.show(
             QuerySubject.restrict(request, invocation), from: Cluster(invocation)
         ) { comparison, palette in
@@ -151,12 +150,11 @@ enum EventReport {
             "compared with \(time.clock) on \(time.day)"
                 + (differences.isEmpty ? ": nothing differs" : ""))
         guard !differences.isEmpty else { return lines }
-        var table = TextTable([.text("WHAT"), .text("THEN"), .text("NOW"), .text("CHANGED")])
-        for one in differences {
+        let table = palette.table(differences, ["WHAT", "THEN", "NOW", "CHANGED"]) { one in
             let cells = [one.what, one.then, one.now].map { TextTable.plain($0) }
-            table.add(cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one.at)])
+            return cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one.at)]
         }
-        return lines + table.lines(palette)
+        return lines + table
     }
 
     private static func words(_ entry: TimelineEntryView, _ palette: Palette) -> String {
@@ -174,20 +172,19 @@ enum EventReport {
         let requested =
             ([command.verb.split(separator: ".").joined(separator: " ")] + arguments(of: command))
             .joined(separator: " ")
-        let outcome = command.outcome
-        // What it changed says more than that it was done.
+        // The command's own result is shown only if it caused no events.
         if text.isEmpty { text = TextTable.plain(command.text) }
         // The text of a refusal already states the outcome.
         let isRefusal =
             entry.events.first.map { $0.type == "refused" } ?? LegacyText.isRefusal(text)
-        if outcome != "done", outcome != "refused" || !isRefusal {
-            text = text.isEmpty ? outcome : "\(outcome): \(text)"
+        if command.knownOutcome != .done, command.knownOutcome != .refused || !isRefusal {
+            text = text.isEmpty ? command.outcome : "\(command.outcome): \(text)"
         }
-        let result = outcome == "done" ? text : palette.warning(text)
+        let result = command.knownOutcome == .done ? text : palette.warning(text)
         return TextTable.plain("\(who): \(requested)") + (result.isEmpty ? "" : "; \(result)")
     }
 
-    /// `name=orders`; very long ones are cut.
+    /// Formats the arguments of a command like `name=orders`, and shortens very long values.
     private static func arguments(of command: AuditedCommandView) -> [String] {
         let text = command.arguments
         guard case .object(let fields) = JSONValue(parsing: Array(text.utf8)) else {

@@ -57,17 +57,16 @@ enum HeatCommand {
             request.columns = HeatReport.columns(namesTables: request.table == nil)
         }
         let view = try Cluster(invocation).call(request)
-        // A controller reads past arguments that it does not know.
+        // An older controller ignores arguments that it does not know.
         for (flag, applied) in [("node", view.node), ("client", view.client)]
         where invocation.has(flag) && applied == nil {
             throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
         }
-        invocation.output.print(view) { HeatReport($0, table: request.table).lines($1) }
-        return .ok
+        return invocation.output.print(view) { HeatReport($0, table: request.table).lines($1) }
     }
 }
 
-/// The history of load as a picture of characters.
+/// Draws the load history as a heat map of characters.
 struct HeatReport {
     /// The first character means no load, and each later one twice as much as the one before.
     private static let scale = Array(" .:-=+*#%@")
@@ -81,28 +80,28 @@ struct HeatReport {
     /// The newest marks, at most one for each letter. Marks in the same cell share a letter.
     private let marks: [(letter: Character, mark: HeatView.Mark)]
     /// The highest rate per second in any cell.
-    private let greatest: Double
+    private let maxRate: Double
 
-    /// `table`: that was asked for; nil: all.
+    /// `table` is the table that was requested, or nil for all tables.
     init(_ view: HeatView, table: String?) {
         self.view = view
         self.table = table
         columns = view.columns
         rows = view.rows
-        var places: [[Int?]] = []
+        var markedCells: [[Int?]] = []
         marks = view.marks.suffix(Self.letters.count).map { mark in
             let index = [mark.row.value, mark.column]
-            if !places.contains(index) { places.append(index) }
-            return (Self.letters[places.firstIndex(of: index) ?? 0], mark)
+            if !markedCells.contains(index) { markedCells.append(index) }
+            return (Self.letters[markedCells.firstIndex(of: index) ?? 0], mark)
         }
         let seconds = columns.map { Double($0.seconds) }
-        greatest =
+        maxRate =
             rows.flatMap { row in
                 zip(row.amounts, seconds).map { Self.rate($0, $1) }
             }.max() ?? 0
     }
 
-    /// Columns of the picture that have room beside the names of the rows.
+    /// Returns the number of time columns that fit on the terminal beside the row labels.
     static func columns(namesTables: Bool) -> Int {
         let labels = namesTables ? 3 : 2
         return max(20, Terminal.size().columns - labels * (labelWidth + 2))
@@ -115,7 +114,8 @@ struct HeatReport {
     func lines(_ palette: Palette) -> [String] {
         let notes = view.notes.map { TextTable.plain($0) }
         guard !columns.isEmpty else {
-            return [isOfSlow ? emptyMessage : "no load was recorded in this period"] + notes
+            return [showsSlowRequests ? emptyMessage : "no load was recorded in this period"]
+                + notes
         }
         let labels = self.labels
         let width = TextTable.width(labels[0]) + 2
@@ -133,17 +133,19 @@ struct HeatReport {
         let scale = String(Self.scale.dropFirst())
         lines.append("")
         lines.append(
-            "\(scale)  up to \(amount(greatest)), each twice the one before\(unknownWords)")
+            "\(scale)  up to \(amount(maxRate)), each twice the one before\(noDataLegend)")
         return lines + notes + legend(palette)
     }
 
-    private var isOfSlow: Bool { view.by == "slow" }
+    private var showsSlowRequests: Bool { view.by == "slow" }
     private var client: String? { view.client.map(TextTable.plain) }
 
-    /// Where there is no row.
+    /// The message for a heat map without rows.
     private var emptyMessage: String {
         let isConfined = table != nil || client != nil || view.node != nil
-        if isOfSlow { return "no \(isConfined ? "matching " : "")slow requests in this period" }
+        if showsSlowRequests {
+            return "no \(isConfined ? "matching " : "")slow requests in this period"
+        }
         return isConfined ? "no matching requests in this period" : "no requests in this period"
     }
 
@@ -158,13 +160,13 @@ struct HeatReport {
 
     private var title: String {
         let first = columns.first.map { time($0.at).day } ?? ""
-        let measure = isOfSlow ? "slow requests" : view.by
+        let measure = showsSlowRequests ? "slow requests" : view.by
         let what = "\(measure) of \(client.map { "\($0) to " } ?? "")\(table ?? "all tables")"
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
         return "\(what), a column is \(step); from \(first)"
     }
 
-    /// When some of the columns begin, above them.
+    /// The line above the map, which labels some of the columns with their start time.
     private var timeAxis: String {
         var axis = ""
         for (index, column) in columns.enumerated() where axis.isEmpty || axis.count + 2 <= index {
@@ -181,13 +183,12 @@ struct HeatReport {
     // MARK: Rows
 
     private var labels: [String] {
-        let isOfPart = client != nil || view.node != nil
-        let rest = isOfSlow || isOfPart ? "(the rest)" : "(small tables)"
+        let isFiltered = client != nil || view.node != nil
+        let rest = showsSlowRequests || isFiltered ? "(the rest)" : "(small tables)"
         let cells = rows.map { row -> [String] in
             if table != nil, row.table.value == nil { return [rest, ""] }
-            let start = row.start
             return (table == nil ? [row.table.value ?? rest] : [])
-                + [start.isEmpty ? "(first)" : start, row.end.value ?? "(last)"]
+                + [row.start.isEmpty ? "(first)" : row.start, row.end.value ?? "(last)"]
         }
         guard let count = cells.first?.count else { return [""] }
         let short = cells.map { $0.map(Self.short) }
@@ -198,7 +199,7 @@ struct HeatReport {
         }
     }
 
-    /// Keys that lie side by side often begin alike: the end is kept too.
+    /// Shortens a row label in the middle, because adjacent keys often share a prefix.
     private static func short(_ text: String) -> String {
         text.count > labelWidth ? "\(text.prefix(6))..\(text.suffix(labelWidth - 8))" : text
     }
@@ -228,13 +229,13 @@ struct HeatReport {
         return picture
     }
 
-    /// The place on the scale.
+    /// Returns the index in `scale` of the character for `rate`.
     private func level(_ rate: Double) -> Int {
-        guard rate > 0, greatest > 0 else { return 0 }
-        return max(1, Self.scale.count - 1 - Int(log2(greatest / rate)))
+        guard rate > 0, maxRate > 0 else { return 0 }
+        return max(1, Self.scale.count - 1 - Int(log2(maxRate / rate)))
     }
 
-    private var unknownWords: String {
+    private var noDataLegend: String {
         columns.contains { $0.seconds == 0 } ? "; ?: no data" : ""
     }
 
@@ -244,7 +245,7 @@ struct HeatReport {
         case "bytes" where rate < 10: "\(count) B/s"
         case "bytes": "\(Quantity.bytes(Int(min(rate, 1e15))))/s"
         case "slow": "\(Int((min(rate, 1e6) * Double(stepMinutes) * 60).rounded())) in a column"
-        // Microseconds in a second.
+        // The rate is in microseconds per second.
         case "time": "\(Quantity.fine(min(rate, 1e12) / 10_000)) % of a node's time"
         default: "\(count) \(view.by)/s"
         }
@@ -252,7 +253,7 @@ struct HeatReport {
 
     // MARK: Decisions
 
-    /// Those that are about many rows, or none.
+    /// The line above the map with the letters of events that do not concern exactly one row.
     private var marksAbove: String {
         var line = [Character](repeating: " ", count: columns.count)
         for (letter, mark) in marks where mark.row.value == nil {

@@ -53,9 +53,7 @@ enum WhoCommands {
         let nodes = try pages(
             "/debug/who", "nodes", status.nodes.map { ($0.name, $0.admin) }, cluster)
         let report = WhoReport(routers: routers, nodes: nodes, tables: tables, limit: limit)
-        invocation.output.print(JSONValue(encoding: report.view)) { palette in report.lines(palette)
-        }
-        return .ok
+        return invocation.output.print(local: report.view) { report.lines($1) }
     }
 
     private static func slow(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -66,7 +64,7 @@ enum WhoCommands {
         let addresses = try cluster.call(API.Status()).routers.map { ($0.name, $0.admin) }
         let routers = try pages("/debug/slow", "routers", addresses, cluster)
         let requests = SlowRequests.list(routers, since: since, table: table, limit: limit)
-        // A name that was mistyped is no good news.
+        // A mistyped table name must not look like a table without slow requests.
         if requests.isEmpty, let table {
             let names = try cluster.call(API.ListTables()).tables.map { $0.name }
             guard names.contains(table) else {
@@ -74,8 +72,7 @@ enum WhoCommands {
             }
         }
         let json = JSONValue(encoding: SlowRequestsView(requests: requests))
-        invocation.output.print(json) { _ in SlowReport.lines(requests) }
-        return .ok
+        return invocation.output.print(json) { _ in SlowReport.lines(requests) }
     }
 
     /// Fetches a page from each daemon, with a warning for each that does not respond.
@@ -97,67 +94,57 @@ enum WhoCommands {
 extension WhoReport {
     func lines(_ palette: Palette) -> [String] {
         guard !tables.isEmpty || responses?.errors ?? 0 > 0 else {
-            return ["no requests in the last minute"] + keyLines(palette) + troubleLines
+            return ["no requests in the last minute"] + keyLines(palette) + incidentLines
         }
         let figures: [TextTable.Column] = [
+            .number("ROUTER TIME"), .number("NODE TIME"),
             .number("OPS/S"), .number("RECORDS/S"), .number("IN/S"), .number("OUT/S"),
         ]
-        var tableLines = TextTable(
-            [.text("TABLE"), .number("ROUTER TIME"), .number("NODE TIME")] + figures)
-        for line in tables.prefix(limit) {
-            tableLines.add(
-                line.name + [Self.percent(line.routers), Self.percent(line.nodes)]
-                    + Self.figures(line))
+        let tableLines = palette.table(tables.prefix(limit), ["TABLE"] + figures) {
+            $0.name + Self.figures($0)
         }
-        var clientLines = TextTable(
-            [
-                .text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("ROUTER TIME"),
-                .number("NODE TIME"),
-            ] + figures
-        )
-        for line in clients.prefix(limit) {
-            let name = line.name.map { $0.isEmpty ? "-" : $0 }
-            clientLines.add(
-                name + [Self.percent(line.routers), Self.percent(line.nodes)] + Self.figures(line))
+        let clientColumns: [TextTable.Column] = ["CLIENT", "USER", "ADDRESS"]
+        let clientLines = palette.table(clients.prefix(limit), clientColumns + figures) { line in
+            line.name.map { $0.isEmpty ? "-" : $0 } + Self.figures(line)
         }
         return ["over the last \(Quantity.duration(seconds: seconds))", summaryLine]
-            + tableLines.lines(palette)
-            + [""] + clientLines.lines(palette) + commandLines(palette) + keyLines(palette)
-            + troubleLines
+            + tableLines
+            + [""] + clientLines + commandLines(palette) + keyLines(palette)
+            + incidentLines
     }
 
     private func commandLines(_ palette: Palette) -> [String] {
         guard !commands.isEmpty else { return [] }
-        var table = TextTable([
-            .text("COMMAND"), .number("NODE TIME"), .number("CALLS/S"), .number("ERRORS/S"),
+        let columns: [TextTable.Column] = [
+            "COMMAND", .number("NODE TIME"), .number("CALLS/S"), .number("ERRORS/S"),
             .number("ABORTS/S"), .number("P99"),
-        ])
-        for command in commands.prefix(limit) {
-            table.add([
+        ]
+        let table = palette.table(commands.prefix(limit), columns) { command in
+            [
                 command.name, Self.percent(command.nodesPercent), Quantity.rate(command.calls),
                 Quantity.rate(command.errors), Quantity.rate(command.aborts),
                 Self.duration(command.p99Ms),
-            ])
+            ]
         }
-        return [""] + table.lines(palette)
+        return [""] + table
     }
 
     private func keyLines(_ palette: Palette) -> [String] {
         func lines(_ title: String, _ keys: [WhoView.Key]) -> [String] {
             guard !keys.isEmpty else { return [] }
-            var table = TextTable([
-                .text(title), .number("DB"), .text("TYPE"), .number("SIZE"), .number("GROWTH/S"),
-            ])
-            for key in keys {
+            let columns: [TextTable.Column] = [
+                .text(title), .number("DB"), "TYPE", .number("SIZE"), .number("GROWTH/S"),
+            ]
+            let table = palette.table(keys, columns) { key in
                 let growth = key.growthBytes.value.map {
                     ($0 < 0 ? "-" : "") + Quantity.bytes(Int(clamping: $0.magnitude))
                 }
-                table.add([
+                return [
                     TextTable.shortened(key.key), "\(key.database)", key.type,
                     Quantity.bytes(key.bytes), growth ?? "-",
-                ])
+                ]
             }
-            return [""] + table.lines(palette)
+            return [""] + table
         }
         return lines("LARGEST KEY", largestKeys) + lines("FASTEST-GROWING KEY", growingKeys)
     }
@@ -182,7 +169,7 @@ extension WhoReport {
             + (without.isEmpty ? "" : " (latency and errors exclude \(without): older version)")
     }
 
-    private var troubleLines: [String] {
+    private var incidentLines: [String] {
         guard let responses, let last = responses.troubles.last else { return [] }
         let slow = Int(responses.troubles.reduce(0) { $0 + $1.slow })
         let errors = Int(responses.troubles.reduce(0) { $0 + $1.errors })
@@ -198,13 +185,14 @@ extension WhoReport {
 
     private static func figures(_ line: Line) -> [String] {
         [
-            Quantity.rate(line.operations), Quantity.rate(line.records),
+            percent(line.routers), percent(line.nodes), Quantity.rate(line.operations),
+            Quantity.rate(line.records),
             Quantity.bytes(Int(line.receivedBytes)), Quantity.bytes(Int(line.sentBytes)),
         ]
     }
 }
 
-/// Slow requests as lines of text.
+/// Formats the slow request log.
 enum SlowReport {
     static func lines(_ requests: [SlowRequestView]) -> [String] {
         guard !requests.isEmpty else { return ["no slow requests"] }
@@ -235,7 +223,7 @@ enum SlowReport {
             + "waited for \(Quantity.milliseconds(request.waitedMillis))"
     }
 
-    /// Where its time went.
+    /// Formats the time that a request spent in the router and at each node.
     private static func stages(_ request: SlowRequestView) -> String {
         let tried = request.tried
         guard tried.count > 1 || tried.first?.node.value == nil && !tried.isEmpty else {
@@ -243,11 +231,11 @@ enum SlowReport {
             return "\n          \(Quantity.milliseconds(request.queueMillis.value)) in the router, "
                 + "\(Quantity.milliseconds(request.upstreamMillis.value)) at \(node)"
         }
-        let stays = tried.map { stay in
-            "\(Quantity.milliseconds(stay.tookMillis)) "
-                + (stay.node.value.map { "at \($0)" } ?? "waiting for an available node")
-                + (stay.reason.value.map { " (\($0))" } ?? "")
+        let attempts = tried.map { attempt in
+            "\(Quantity.milliseconds(attempt.tookMillis)) "
+                + (attempt.node.value.map { "at \($0)" } ?? "waiting for an available node")
+                + (attempt.reason.value.map { " (\($0))" } ?? "")
         }
-        return "\n          " + stays.joined(separator: ", then ")
+        return "\n          " + attempts.joined(separator: ", then ")
     }
 }

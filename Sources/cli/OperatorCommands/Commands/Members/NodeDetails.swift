@@ -8,7 +8,7 @@ import SettingsCore
 
 struct NodeDetails {
     let node: APIReply<NodeView>
-    /// Includes groups for which the node holds only hints or an incomplete replica.
+    /// The node's groups, including those for which it holds only hints or an incomplete replica.
     let groups: [APIReply<GroupView>]
     /// Running operations on the node or on one of its groups.
     let operations: [APIReply<OperationView>]
@@ -29,7 +29,7 @@ struct NodeDetails {
         let ids = Set(groups.map(\.body.id))
         operations = all.filter { reply in
             let operation = reply.body
-            guard !operation.finished, operation.step != "proposed" else { return false }
+            guard !operation.finished, operation.knownStep != .proposed else { return false }
             return operation.from == name || operation.to == name
                 || operation.nodes?.contains(name) == true
                 || operation.group.map(ids.contains) == true
@@ -54,25 +54,25 @@ struct NodeDetails {
     }
 
     private func disks(_ palette: Palette) -> [String] {
-        var table = TextTable([
-            .text("DISK"), .text("STATE"), .number("DATA"), .number("FREE"), .number("TOTAL"),
+        let columns: [TextTable.Column] = [
+            "DISK", "STATE", .number("DATA"), .number("FREE"), .number("TOTAL"),
             .number("LOG LATENCY"), .number("READ LATENCY"),
-        ])
-        for disk in node.disks {
-            table.add([
+        ]
+        let table = palette.table(node.disks, columns) { disk in
+            [
                 disk.path, palette.state(disk.state), Quantity.bytes(disk.dataBytes),
                 Quantity.bytes(disk.freeBytes), Quantity.bytes(disk.totalBytes),
                 Quantity.milliseconds(disk.logDelayMillis),
                 Quantity.milliseconds(disk.engineDelayMillis),
-            ])
+            ]
         }
-        guard ["down", "suspect"].contains(node.state) else { return table.lines(palette) }
-        return ["disks as last reported (\(node.name) is \(node.state)):"] + table.lines(palette)
+        guard ["down", "suspect"].contains(node.state) else { return table }
+        return ["disks as last reported (\(node.name) is \(node.state)):"] + table
     }
 }
 
 extension NodeView {
-    /// The state in text output. JSON has no `drained`: its values are frozen.
+    /// The state for text output, which adds `drained`. The values in JSON must not change.
     var displayedState: String {
         let isExcluded = state == "draining" || (state == "up" && weight == 0)
         return isExcluded && replicas == 0 ? "drained" : state
@@ -81,7 +81,7 @@ extension NodeView {
 
 /// Advice that several commands on nodes append to their message.
 enum NodeAdvice {
-    /// Empty unless the node is known to have weight 0, as it does after `node decommission`.
+    /// Returns a caveat if the node has weight 0, as after `node decommission`, or else nothing.
     static func weightCaveat(for name: String, in cluster: Cluster) -> String {
         let nodes = (try? cluster.call(API.ListNodes()))?.nodes ?? []
         guard nodes.contains(where: { $0.name == name && $0.weight == 0 }) else { return "" }

@@ -15,27 +15,28 @@ import ReplicationCore
 import SecurityCore
 import SecurityFiles
 
-/// Where the metadata is written: the directory of a controller that gets it, or etcd.
+/// The destination of restored metadata: a controller's data directory, or etcd.
 struct RestoreTarget {
-    /// Nil: into the directory.
+    /// The etcd to write to, or nil if the destination is `directory`.
     private let etcd: (transfer: EtcdTransfer, prefix: String)?
     private(set) var directory: String
     private(set) var name: String
     private(set) var peers: [(name: String, address: String)]
     /// The RPC addresses of the nodes to query.
     private(set) var nodes: [String]
-    /// The data directories of the playground's other controllers, which must not act on what they have.
+    /// The playground's other controllers. They must hold no metadata, or one could become active.
     private var others: [(name: String, data: String)] = []
     private var playgroundIdentity: String?
-    /// The playground's copy of the seal, from which its next start gives the controllers theirs.
+    /// The directory with the playground's copy of the CA root secret, which controllers get at
+    /// start.
     private var rootSecretCopy: String?
 
     init(_ invocation: Invocation) throws(Failure) {
-        nodes = (invocation.string("nodes") ?? "").split(separator: ",").map(String.init)
+        nodes = invocation.list("nodes")
         (directory, name, peers) = ("", "", [])
         if invocation.string("metadata") == "etcd" {
             let settings = try EtcdFlags.settings(invocation)
-            let transfer = try failing { () throws(DatabaseError) in try EtcdTransfer(settings) }
+            let transfer = try failing(library: EtcdTransfer(settings))
             etcd = (transfer, settings.prefix)
         } else {
             etcd = nil
@@ -52,7 +53,7 @@ struct RestoreTarget {
                 throw Failure(.refused, "the playground in \(playground) has no controller")
             }
             playgroundIdentity = playgroundDirectory.publicFile(state).identity
-            rootSecretCopy = playgroundDirectory.authority
+            rootSecretCopy = playgroundDirectory.rootSecretDirectory
             directory = first.data[0]
             name = first.name
             others = daemons.filter { $0.kind == .controller }.map { ($0.name, $0.data[0]) }
@@ -80,9 +81,8 @@ struct RestoreTarget {
             }
             peers.append((parts[0], parts[1]))
         }
-        guard peers.contains(where: { $0.name == name }) else {
-            throw invocation.usage("--peers does not include \(name)")
-        }
+        try invocation.require(
+            peers.contains(where: { $0.name == name }), "--peers does not include \(name)")
     }
 
     private var quorum: String { directory + "/quorum" }
@@ -94,7 +94,7 @@ struct RestoreTarget {
         }
         guard etcd == nil else { return nil }
         do throws(ClientError) { return try ClientIdentity(directory: security) } catch {
-            // A cluster that requires no proof answers all the same.
+            // Nodes respond anyway if the cluster does not require authentication.
             if FileManager.default.fileExists(atPath: security) {
                 Terminal.say("kvctl: querying the nodes without authentication: \(error.message)")
             }
@@ -104,9 +104,9 @@ struct RestoreTarget {
 
     private var security: String { directory + "/security" }
 
-    /// Explains that the target lacks the CA root secret; nil if it can issue certificates.
-    func lack(of state: SecurityState?) -> String? {
-        // An authority of the operator's own has no seal.
+    /// Returns a warning if the target lacks the CA root secret, and so cannot issue certificates.
+    func missingRootSecret(of state: SecurityState?) -> String? {
+        // An external CA has no root secret.
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
         let isKnown = [security, rootSecretCopy].compactMap(\.self).contains { path in
             let rootSecret = try? SecurityDirectory([path]).read().content.rootSecret
@@ -119,30 +119,28 @@ struct RestoreTarget {
             + "rotate --new-root-secret)"
     }
 
-    /// Why nothing may be written there: it is another user's, it holds metadata, or the directory of
-    /// another controller does, which would act on its own.
-    func objection() throws(Failure) -> Failure? {
-        let beside = others.filter { Self.metadata(in: $0.data) != nil }
-        guard beside.isEmpty else {
-            let names = beside.map(\.name).joined(separator: ", ")
-            let directories = beside.map(\.data).joined(separator: ", ")
+    /// Returns why nothing may be written, or nil: the destination holds metadata or belongs to
+    /// another user, or another controller still holds metadata and could become active.
+    func refusal() throws(Failure) -> Failure? {
+        let occupied = others.filter { Self.metadata(in: $0.data) != nil }
+        guard occupied.isEmpty else {
+            let names = occupied.map(\.name).joined(separator: ", ")
+            let directories = occupied.map(\.data).joined(separator: ", ")
             return Failure(
                 .refused,
                 "\(names): metadata in \(directories) could make a second controller active; stop all "
                     + "controllers, move these directories away and keep them")
         }
         if let etcd {
-            return try failing { () throws(DatabaseError) in
-                switch try etcd.transfer.look() {
-                // The latter of an attempt that was interrupted; looked at again before it is replaced.
-                case .nothing, .incoming: return nil
-                case .metadata, .moved:
-                    return Failure(
-                        .refused,
-                        "there is metadata under the prefix \(etcd.prefix) in etcd already: "
-                            + "choose another --etcd-prefix; delete it only if no cluster uses it "
-                            + "and you have a snapshot of etcd (\(etcd.transfer.deleteCommand))")
-                }
+            switch try failing(library: etcd.transfer.look()) {
+            // An interrupted attempt leaves `incoming`, which is rechecked before it is replaced.
+            case .nothing, .incoming: return nil
+            case .metadata, .moved:
+                return Failure(
+                    .refused,
+                    "there is metadata under the prefix \(etcd.prefix) in etcd already: "
+                        + "choose another --etcd-prefix; delete it only if no cluster uses it "
+                        + "and you have a snapshot of etcd (\(etcd.transfer.deleteCommand))")
             }
         }
         if let old = Self.metadata(in: directory) {
@@ -154,48 +152,40 @@ struct RestoreTarget {
         return DirectoryOwnership(directory).refusal.map { Failure(.refused, $0) }
     }
 
-    /// The file or directory that makes a data directory one with metadata; nil when there is none.
+    /// Returns the path that shows that a data directory holds metadata, or nil if it holds none.
     private static func metadata(in directory: String) -> String? {
         [directory + "/quorum/identity", directory + "/metadata"].first {
             FileManager.default.fileExists(atPath: $0)
         }
     }
 
-    /// Makes the directory that of the first controller of a new group with these records. The identity
-    /// comes last: a crash before leaves a directory that does not count.
+    /// Writes the records to etcd, or as the first member of a new metadata group. The identity
+    /// file is written last, so that a crash leaves a directory that counts as empty.
     func write(_ recovered: RecoveredMetadata, clock: UInt64) throws(Failure) {
-        if let objection = try objection() { throw objection }
+        if let refusal = try refusal() { throw refusal }
+        let state = RevisionedState(
+            revision: recovered.revision, records: recovered.records, leases: [],
+            leaseHighest: .none, now: .origin)
         if let etcd {
-            return try failing { () throws(DatabaseError) in
-                let state = RevisionedState(
-                    revision: recovered.revision, records: recovered.records, leases: [],
-                    leaseHighest: .none, now: .origin)
-                try etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
+            try failing(
+                library: etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
                     ProgressLine.show(
                         "writing to \(directory): \($0) of \(state.records.count) records")
-                }
-                try etcd.transfer.complete(id: clock)
-            }
+                })
+            return try failing(library: etcd.transfer.complete(id: clock))
         }
-        do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true)
-        } catch {
-            throw Failure(.failure, "cannot create \(directory): \(error)")
-        }
-        // Ids of their own: what is left of the lost group is never taken for a member of this one.
+        try LocalFiles.createDirectory(directory)
+        // A new replica ID keeps survivors of the lost group from passing as members of this one.
         let replica = ReplicaID(UInt32(truncatingIfNeeded: clock / 1_000))
-        try failing { () throws(DatabaseError) in
-            let state = RevisionedState(
-                revision: recovered.revision, records: recovered.records, leases: [],
-                leaseHighest: .none, now: .origin)
-            guard let own = peers.first(where: { $0.name == name }) else { return }
+        // The initializer has checked that the peers include this controller.
+        guard let own = peers.first(where: { $0.name == name }) else { return }
+        do throws(DatabaseError) {
             var image = MetadataImage(
                 founder: name, address: own.address, state: state, replica: replica)
             for peer in peers where peer.name != name {
                 _ = try image.admit(name: peer.name, address: peer.address)
             }
-            // What it says of a move is of metadata that is lost.
+            // Any record of a migration describes the lost metadata.
             try MoveFiles(data: directory).forget()
             let files = try MetadataRaftFiles(directory: quorum)
             guard try files.identity() == nil else {
@@ -204,6 +194,8 @@ struct RestoreTarget {
             try files.create(
                 MetadataRaftIdentity(cluster: recovered.cluster, replica: replica, name: name),
                 image: image)
+        } catch {
+            throw Failure(library: error)
         }
         if owner(of: quorum) != owner(of: directory) {
             Terminal.say(

@@ -28,11 +28,10 @@ enum ApplyPlanCommand {
             let id = try invocation.id(source, "ID")
             return try OperationLauncher(invocation).startOrPlan(API.ApplyProposal(operation: id))
         }
-        guard !invocation.has("dry-run") else {
-            throw invocation.usage(
-                "--dry-run cannot be used with a plan file, which is already the result of "
-                    + "a dry run; omit the flag to apply the plan")
-        }
+        try invocation.require(
+            !invocation.has("dry-run"),
+            "--dry-run cannot be used with a plan file, which is already the result of "
+                + "a dry run; omit the flag to apply the plan")
         let plan = try PlanFile.read(source)
         return try OperationLauncher(invocation).start(API.ApplyPlan(plan: plan))
     }
@@ -40,7 +39,7 @@ enum ApplyPlanCommand {
 
 /// Reads the output of `--dry-run -o json`.
 private enum PlanFile {
-    /// As large as a request with it may be: a plan names the bounds of shards.
+    /// A plan includes shard boundaries, so it may be as large as a request.
     private static let bytesMax = Limits.frameBytesMax
 
     /// Reads the plan in the file `path`, or from standard input for `-`.

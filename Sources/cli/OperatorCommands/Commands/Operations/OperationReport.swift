@@ -8,27 +8,24 @@ import Quantities
 enum OperationReport {
     static func list(_ operations: [OperationView], _ palette: Palette) -> [String] {
         guard !operations.isEmpty else { return ["no operations"] }
-        var table = TextTable([
-            .number("ID"), .text("KIND"), .text("WHAT"), .text("STEP"), .number("DONE"),
-            .text("BY"), .text("STARTED"), .text("NOTE"),
-        ])
-        for entry in operations {
+        let columns: [TextTable.Column] = [
+            .number("ID"), "KIND", "WHAT", "STEP", .number("DONE"), "BY", "STARTED", "NOTE",
+        ]
+        return palette.table(operations, columns) { entry in
             let note = entry.finished ? entry.outcome : entry.note
-            let isProposed = entry.step == "proposed"
-            table.add(
-                [
-                    String(entry.id), kind(entry), subject(entry), step(entry, palette),
-                    isProposed || isOver(entry) ? "-" : "\(entry.percent) %",
-                    entry.origin,
-                    time(entry.startedAt), isProposed ? entry.reason : note,
-                ])
+            let isProposed = entry.knownStep == .proposed
+            return [
+                String(entry.id), kind(entry), subject(entry), step(entry, palette),
+                isProposed || isOver(entry) ? "-" : "\(entry.percent) %",
+                entry.origin,
+                time(entry.startedAt), isProposed ? entry.reason : note,
+            ]
         }
-        return table.lines(palette)
     }
 
-    /// Whether it ended without succeeding, so that its progress is no longer known.
+    /// Returns whether the operation ended without success, so that its progress is meaningless.
     private static func isOver(_ entry: OperationView) -> Bool {
-        entry.finished && entry.step != "done"
+        entry.finished && entry.knownStep != .done
     }
 
     static func details(_ entry: OperationView, _ palette: Palette) -> [String] {
@@ -55,11 +52,13 @@ enum OperationReport {
             }
             lines.append(line)
         }
-        if let pace = pace(entry) { lines.append("  rate     \(pace.rate), \(pace.left)") }
+        if let copyRate = copyRate(entry) {
+            lines.append("  rate     \(copyRate.rate), \(copyRate.left)")
+        }
         if !entry.note.isEmpty {
-            let isOfBackup = ["backup", "verifyBackup", "backupData", "verifyData"]
+            let isBackup = ["backup", "verifyBackup", "backupData", "verifyData"]
                 .contains(entry.kind)
-            lines.append("  \(isOfBackup ? "now  " : "waits")    \(entry.note)")
+            lines.append("  \(isBackup ? "now  " : "waits")    \(entry.note)")
         }
         if !entry.outcome.isEmpty {
             lines.append((entry.finished ? "  outcome  " : "  so far   ") + entry.outcome)
@@ -68,14 +67,14 @@ enum OperationReport {
         if let copy = entry.formerCopy {
             lines.append("  source   " + formerCopy(copy))
         }
-        if entry.step == "proposed" {
+        if entry.knownStep == .proposed {
             lines.append("  to start kvctl ops apply \(id); to discard: kvctl ops cancel \(id)")
         }
         return lines
     }
 
-    /// `80.0 MiB/s` and `14 s left`, while a copy goes on.
-    static func pace(_ entry: OperationView) -> (rate: String, left: String)? {
+    /// Returns texts such as `80.0 MiB/s` and `14 s left`, or nil unless a copy is running.
+    static func copyRate(_ entry: OperationView) -> (rate: String, left: String)? {
         guard let rate = entry.bytesPerSecond.value else { return nil }
         let left = entry.secondsLeft.value.map {
             "\(Quantity.duration(seconds: Double($0))) left"
@@ -83,7 +82,7 @@ enum OperationReport {
         return ("\(Quantity.bytes(rate))/s", left ?? "time left unknown")
     }
 
-    /// `group 1 keeps its copy for 42 s more`.
+    /// Describes the source's copy of a moved shard: `group 1 keeps its copy for 42 s more`.
     private static func formerCopy(_ copy: FormerCopyView) -> String {
         let (group, note) = (copy.group, copy.note)
         if !note.isEmpty { return "group \(group) still has its copy: \(note)" }
@@ -117,12 +116,11 @@ enum OperationReport {
         if let neighbour = work.neighbour { text += " with \(neighbour)" }
         if var target = work.target {
             var source = work.source
-            // On its way back it goes from its target to its source; it is told as it was asked for.
+            // A rollback exchanges source and target, but the text shows the requested direction.
             if work.turned { swap(&source, &target) }
-            let moving = work.moving
             let what =
                 entry.kind == "move"
-                ? "" : moving.map { "shard \($0) " } ?? "upper half "
+                ? "" : work.moving.map { "shard \($0) " } ?? "upper half "
             text += ": \(what)from group \(source) to \(target)"
         }
         return text
@@ -132,22 +130,22 @@ enum OperationReport {
         OperationRecord.Kind.words(for: entry.kind)
     }
 
-    /// The step in words, with color.
+    /// Returns the operation's step as colored text.
     private static func step(_ entry: OperationView, _ palette: Palette) -> String {
-        switch entry.step {
-        case "done": palette.good("done")
-        case "failed": palette.bad("failed")
+        switch entry.knownStep {
+        case .done: palette.good("done")
+        case .failed: palette.bad("failed")
         default: palette.warning(words(entry))
         }
     }
 
-    /// The step in words, and whether the operation is held or on its way back.
+    /// Returns the operation's step as text, and says if it is paused or rolling back.
     static func words(_ entry: OperationView) -> String {
         let step = OperationRecord.Step.words(for: entry.step)
         if entry.finished { return step }
         if entry.paused { return "paused, \(step)" }
-        let isBack = entry.cancelled || entry.work?.turned == true
-        return isBack ? "rolling back, \(step)" : step
+        let isRollback = entry.cancelled || entry.work?.turned == true
+        return isRollback ? "rolling back, \(step)" : step
     }
 
     static func decisions(_ entries: [DecisionView], _ palette: Palette) -> [String] {
@@ -155,7 +153,7 @@ enum OperationReport {
         return entries.map { "\(time($0.at))  \(TextTable.plain($0.text))" }
     }
 
-    /// The verdict, then each finding and what to do about it.
+    /// Formats the output of `doctor`: the verdict, then each finding with its advice.
     static func findings(_ examination: DoctorView, _ palette: Palette) -> [String] {
         let findings = examination.findings
         let notices = findings.count { $0.severity == "notice" }
@@ -191,7 +189,7 @@ enum OperationReport {
             if !notes.isEmpty { lines.append("      " + notes.joined(separator: "; ")) }
         }
         // On a single machine this is not a finding. Without running nodes it is not known.
-        if examination.hasDataBackup == false, examination.verdict == "healthy",
+        if examination.hasDataBackup == false, examination.knownVerdict == .healthy,
             !findings.contains(where: { $0.code == "RK068" })
         {
             lines.append(
@@ -200,14 +198,10 @@ enum OperationReport {
         return lines
     }
 
-    /// Local time of day, with the date when it is another day's.
+    /// Formats Unix milliseconds as local date and time. Nil and 0 become `-`.
     static func time(_ milliseconds: (some BinaryInteger)?) -> String {
         guard let milliseconds, milliseconds > 0 else { return "-" }
-        var seconds = time_t(milliseconds / 1000)
-        var fields = tm()
-        localtime_r(&seconds, &fields)
-        var text = [CChar](repeating: 0, count: 32)
-        let count = strftime(&text, text.count, "%Y-%m-%d %H:%M:%S", &fields)
-        return String(decoding: text[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        let time = LocalTime(milliseconds: Int(clamping: milliseconds))
+        return time.day.prefix { $0 != "," } + " " + time.clock
     }
 }

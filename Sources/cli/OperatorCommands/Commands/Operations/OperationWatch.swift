@@ -4,14 +4,14 @@ import Glibc
 import OperatorClient
 import Quantities
 
-/// Polls an operation until it has ended. Polling changes nothing, so the watcher may go at any time.
+/// Polls an operation until it has ended. Polling has no effect, so it can stop at any time.
 struct OperationWatch {
-    /// The pause between polls grows by a millisecond each time, so that a short operation is not waited for long.
+    /// The pause between polls grows by a millisecond each time, so short operations return fast.
     private static let intervalMilliseconds = 25...200
-    /// A controller that restarts is waited for this long.
+    /// How long to keep polling while no controller responds, as during a restart.
     private static let absenceSecondsMax = 60.0
     private static let barWidth = 20
-    /// A shorter bar is omitted.
+    /// The progress bar is omitted if fewer columns are free.
     private static let barWidthMin = 3
 
     let cluster: Cluster
@@ -22,7 +22,7 @@ struct OperationWatch {
         self.id = id
     }
 
-    /// The operation as it ended. Ctrl-C ends the watching, not the operation.
+    /// Waits for the operation to end, and returns it. Ctrl-C stops the wait, not the operation.
     func run() throws(Failure) -> APIReply<OperationView> {
         let signals = SignalWatch()
         var lastWords = ""
@@ -47,7 +47,7 @@ struct OperationWatch {
                 }
                 // An operation pauses by itself only while it is verifying.
                 let isStopped =
-                    operation.paused && operation.step == "verifying"
+                    operation.paused && operation.knownStep == .verifying
                 let cause = isStopped ? operation.outcome : ""
                 if !cause.isEmpty, cause != lastCause { reportPause(cause) }
                 lastCause = cause
@@ -58,10 +58,7 @@ struct OperationWatch {
                 }
                 lastWords = words
             } catch {
-                guard
-                    error.code == .unreachable || error.code == .unhealthy
-                        || error.code == .timeout
-                else { throw error }
+                guard error.isTransient else { throw error }
                 let since = absentSince ?? now
                 absentSince = since
                 guard Double(now - since) / 1e9 < Self.absenceSecondsMax else { throw error }
@@ -83,27 +80,28 @@ struct OperationWatch {
         Terminal.say("it needs operator action: see kvctl doctor")
     }
 
-    /// `operation 7: copying [##########..........] 52 %  1.2 GiB of 2.3 GiB, 80.0 MiB/s, 14 s left`.
-    /// Where that is too long for the terminal the bar gives way, and then the note at the end is cut.
+    /// Returns a line such as `operation 7: copying [#####.....] 52 %  1.2 GiB of 2.3 GiB`. On a
+    /// narrow terminal the bar shrinks first, and then the end of the line is cut.
     private func line(_ operation: OperationView) -> String {
-        let percent = operation.percent
         let head = "operation \(id): \(OperationReport.words(operation)) "
-        var line = "\(percent) %"
+        var line = "\(operation.percent) %"
         if let done = operation.bytesDone, let total = operation.bytesTotal,
             total > 0
         {
             line += "  \(Quantity.bytes(done)) of \(Quantity.bytes(total))"
-            if Terminal.errorIsTTY, let text = pace(operation, isCopied: done >= total) {
+            if Terminal.errorIsTTY, let text = copyRate(operation, isCopied: done >= total) {
                 line += ", " + text
             }
         }
         if !operation.note.isEmpty { line += "  (\(operation.note))" }
-        var room = Self.barWidth
+        var freeColumns = Self.barWidth
         if Terminal.errorIsTTY {
             let taken = TextTable.width(head + line) + "[] ".count
-            room = min(room, Terminal.messageColumns - taken)
+            freeColumns = min(freeColumns, Terminal.messageColumns - taken)
         }
-        return head + (room < Self.barWidthMin ? "" : bar(percent, width: room)) + line
+        return head
+            + (freeColumns < Self.barWidthMin ? "" : bar(operation.percent, width: freeColumns))
+            + line
     }
 
     private func bar(_ percent: Int, width: Int) -> String {
@@ -112,16 +110,16 @@ struct OperationWatch {
             + String(repeating: ".", count: width - filled) + "] "
     }
 
-    /// Rate and time left, or why there is none. Without a rate there is nothing honest to say about
-    /// the end, and in steps that copy nothing there is nothing to say.
-    private func pace(_ operation: OperationView, isCopied: Bool) -> String? {
+    /// Returns the copy rate and time left, or why they are unknown. Nil if nothing is being
+    /// copied.
+    private func copyRate(_ operation: OperationView, isCopied: Bool) -> String? {
         if operation.paused { return "paused" }
-        let copies = ["copying", "catchingUp", "moving"].contains(operation.step)
+        let copies = [.copying, .catchingUp, .moving].contains(operation.knownStep)
         guard copies, !isCopied else { return nil }
         let isThrottled = operation.throttled == true
-        guard let pace = OperationReport.pace(operation) else {
+        guard let copyRate = OperationReport.copyRate(operation) else {
             return isThrottled ? "throttled" : "time left unknown"
         }
-        return "\(pace.rate), \(pace.left)" + (isThrottled ? ", throttled" : "")
+        return "\(copyRate.rate), \(copyRate.left)" + (isThrottled ? ", throttled" : "")
     }
 }

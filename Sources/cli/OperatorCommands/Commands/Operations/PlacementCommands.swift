@@ -136,7 +136,7 @@ enum PlacementCommands {
         if !invocation.confirmation.isGiven, !invocation.has("dry-run") {
             let plan = try Cluster(invocation).plan(request).body
             for line in PlanReport.lines(plan, Palette(invocation)) { Terminal.say(line) }
-            // What was shown is what is done.
+            // The request names the replica of the plan that the operator confirms.
             request.node = plan.arguments["node"]?.string ?? request.node
             try invocation.confirmation.require(
                 "are the lost nodes stopped? Any writes that they accept from now on will be lost. This "
@@ -166,10 +166,9 @@ enum PlacementCommands {
         guard invocation.has("end") else {
             return try OperationLauncher(invocation).startOrPlan(API.Drain(node: node))
         }
-        guard !invocation.has("dry-run") else {
-            throw invocation.usage(
-                "--end does not support --dry-run: it only lets the node hold replicas again")
-        }
+        try invocation.require(
+            !invocation.has("dry-run"),
+            "--end does not support --dry-run: it only lets the node hold replicas again")
         let cluster = try Cluster(invocation)
         let response = try cluster.document(API.EndDrain(node: node))
         return invocation.output.acknowledge(

@@ -1,4 +1,4 @@
-// `shard split|move|merge`: where shards begin and end, and which group has them.
+// `shard split|move|merge`.
 
 import KVBase
 import OperatorClient
@@ -83,7 +83,7 @@ enum ShardCommands {
         }
     }
 
-    /// A split changes only where data is stored, so a script can go on without it.
+    /// Reports that a hash cannot be split, and succeeds: a script can go on without the split.
     private static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
         Terminal.say(
             "kvctl: nothing was split: '\(name)' is a hash in \(Table.keyspace), which stays in one"
@@ -104,7 +104,7 @@ enum ShardCommands {
             API.Merge(shard: shard, copy: forcesCopy(invocation)))
     }
 
-    /// Nil without the flag, because controllers of earlier releases do not know the argument.
+    /// Returns true for `--copy` and else nil, since earlier controllers do not know the argument.
     private static func forcesCopy(_ invocation: Invocation) -> Bool? {
         invocation.has("copy") ? true : nil
     }
@@ -114,11 +114,9 @@ enum ShardCommands {
         _ invocation: Invocation, words: [String]
     ) throws(Failure) -> String? {
         guard let text = invocation.string("to") else { return nil }
-        guard words.contains(text) || UInt32(text).map({ $0 > 0 }) == true else {
-            throw invocation.usage(
-                "--to must be a group ID or \(words.joined(separator: " or ")), not '\(text)'"
-            )
-        }
+        try invocation.require(
+            words.contains(text) || UInt32(text).map({ $0 > 0 }) == true,
+            "--to must be a group ID or \(words.joined(separator: " or ")), not '\(text)'")
         return text
     }
 

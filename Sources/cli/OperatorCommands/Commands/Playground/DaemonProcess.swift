@@ -1,13 +1,13 @@
-// Starting a daemon, and knowing later whether a pid is still that daemon.
+// Starts a daemon, and later checks whether its PID still belongs to it.
 
 import FoundationEssentials
 import Glibc
 
-/// A process that a playground started. A pid alone may have been given to another program since;
-/// the start time and the command line say whether it is still the one.
+/// A process that a playground started. Its PID may have been reused since, so the start time and
+/// the command line identify it too.
 struct DaemonProcess: Codable, Hashable {
     var pid: Int32
-    /// When it started, in clock ticks since boot, as the kernel tells.
+    /// The start time of the process, in clock ticks since boot.
     var startTicks: UInt64
 
     /// POSIX_SPAWN_SETSID, which the headers hide behind a feature macro.
@@ -43,7 +43,7 @@ struct DaemonProcess: Codable, Hashable {
         }
         defer { for word in words { free(word) } }
         words.append(nil)
-        // As systemd gives it to a service: where a daemon without data keeps its certificate.
+        // Routers keep their certificate in this directory, which systemd would provide.
         setenv("STATE_DIRECTORY", plan.home, 1)
         var pid: pid_t = 0
         let status = posix_spawn(&pid, plan.binary, &actions, &attributes, words, environ)
@@ -63,7 +63,7 @@ struct DaemonProcess: Codable, Hashable {
         }
     }
 
-    /// Whether it runs, and is the program of `plan` that was started then.
+    /// Returns whether this process still runs, with the start time and arguments that it had.
     func isRunning(_ plan: DaemonPlan) -> Bool {
         ProcessTable.reap(pid)
         guard let ticks = ProcessTable.startTicks(pid), ticks == startTicks else { return false }
@@ -73,31 +73,30 @@ struct DaemonProcess: Codable, Hashable {
             ?? true
     }
 
-    /// Whether it is dead, but for threads that have yet to let go of its files.
-    var isEnding: Bool { ProcessTable.isEnding(pid) }
+    /// Whether the process has died, but some of its threads still hold its files open.
+    var isExiting: Bool { ProcessTable.isExiting(pid) }
 
-    /// Sends `signal`. Precondition: `isRunning` was true a moment ago.
+    /// Sends `signal`. Call `isRunning` just before, since the PID may have been reused.
     func signal(_ signal: Int32) { kill(pid, signal) }
 }
 
-/// What /proc tells.
+/// Reads the state of processes from /proc.
 enum ProcessTable {
-    /// Start time of a live process in clock ticks since boot; nil when there is none, or when it
-    /// is dead and only waits to be reaped. One whose first thread has ended has its files, and locks on
-    /// them, until the last one has.
+    /// Returns the start time of a process in clock ticks since boot, or nil if it has ended. A
+    /// process holds its files and locks until its last thread ends, so it counts until then.
     static func startTicks(_ pid: Int32) -> UInt64? {
         guard let fields = status(pid) else { return nil }
         return isDead(fields) && !hasFurtherThreads(fields) ? nil : UInt64(fields[19])
     }
 
-    static func isEnding(_ pid: Int32) -> Bool {
+    static func isExiting(_ pid: Int32) -> Bool {
         status(pid).map { isDead($0) && hasFurtherThreads($0) } ?? false
     }
 
-    /// The fields of `stat` behind the program's name.
+    /// Returns the fields of /proc/PID/stat that follow the program's name.
     private static func status(_ pid: Int32) -> [Substring]? {
         guard let bytes = read("/proc/\(pid)/stat") else { return nil }
-        // The name stands in parentheses and may hold anything.
+        // The program's name is in parentheses, and may contain any character.
         let text = String(decoding: bytes, as: UTF8.self)
         guard let close = text.lastIndex(of: ")") else { return nil }
         let fields = text[text.index(after: close)...].split(separator: " ")
@@ -115,20 +114,10 @@ enum ProcessTable {
             .map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Takes note of the death of a child, so that it does not stay as a zombie. No effect on
-    /// processes that are not children.
+    /// Reaps a child that has died, so that it leaves no zombie. Other processes are not affected.
     static func reap(_ pid: Int32) { waitpid(pid, nil, WNOHANG) }
 
     private static func read(_ path: String) -> [UInt8]? {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return nil }
-        defer { close(descriptor) }
-        var bytes: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: 4096)
-        while true {
-            let count = Glibc.read(descriptor, &piece, piece.count)
-            guard count > 0 else { return count == 0 ? bytes : nil }
-            bytes += piece[..<count]
-        }
+        try? Terminal.read(path, bytesMax: .max, tooLong: Failure(.failure, ""))
     }
 }

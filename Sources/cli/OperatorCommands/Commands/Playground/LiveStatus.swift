@@ -1,18 +1,17 @@
-// The foreground of a playground: the cluster on one screen, redrawn until it is told to stop.
+// The status screen of a playground that runs in the foreground.
 
 import AdminAPI
 import Glibc
 import OperatorClient
 import Quantities
 
-/// Watches a playground; on a terminal by redrawing a screen, elsewhere by a line for each change.
+/// Shows a playground's status: as a full screen on a terminal, or else as a line per change.
 struct LiveStatus {
     private let palette: Palette
     private var lastLine = ""
     private var operations: [String: (count: Double, at: UInt64)] = [:]
 
-    /// Shows `playground` until a signal asks to stop, then stops it; or until it was stopped by
-    /// someone else.
+    /// Shows the status until another kvctl stops the playground, or a signal makes this one do so.
     static func run(
         _ playground: inout Playground, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
@@ -20,7 +19,7 @@ struct LiveStatus {
         for line in PlaygroundHints.lines(playground, isDetached: false) { Terminal.data(line) }
         Terminal.data("Ctrl-C stops the cluster")
         let isScreen = Terminal.outputIsTTY
-        // Another screen without a cursor, so that what was there before comes back.
+        // The alternate screen preserves the terminal's earlier content.
         if isScreen { Terminal.enterFullScreen() }
         let stoppedElsewhere = try live.watch(&playground, isScreen: isScreen)
         if isScreen { Terminal.leaveFullScreen() }
@@ -42,7 +41,7 @@ struct LiveStatus {
 
     private init(palette: Palette) { self.palette = palette }
 
-    /// True when the daemons were stopped by someone else, false when a signal asks to stop.
+    /// Returns true once another kvctl has stopped the daemons, and false after a stop signal.
     private mutating func watch(
         _ playground: inout Playground, isScreen: Bool
     ) throws(Failure) -> Bool {
@@ -67,8 +66,8 @@ struct LiveStatus {
             report.verdictLine(palette), operationsLine(playground), "",
         ]
         if let status = report.status {
-            let parts = StatusReport(status.body)
-            lines += parts.nodes(palette) + [""] + parts.groups(palette) + [""]
+            lines += StatusReport.nodes(status.nodes, palette) + [""]
+            lines += StatusReport.groups(status.groups, palette) + [""]
             lines += tables(playground) + [""]
         } else {
             lines += report.lines(palette).dropFirst(2) + [""]
@@ -79,9 +78,8 @@ struct LiveStatus {
     }
 
     private func tables(_ playground: Playground) -> [String] {
-        let controllers = playground.daemons.filter { $0.kind == .controller }.map(\.address)
-        let response = try? ControllerClient(addresses: controllers, identity: playground.identity)
-            .call(API.ListTables(), deadline: Deadline(seconds: 0.8))
+        let response = try? playground.controllers.call(
+            API.ListTables(), deadline: Deadline(seconds: 0.8))
         guard let tables = response?.tables, !tables.isEmpty else {
             return ["no table yet"]
         }

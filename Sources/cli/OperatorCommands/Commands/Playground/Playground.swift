@@ -1,24 +1,26 @@
 // Starting, stopping and watching the daemons of one directory.
 
+import AdminAPI
+import Foundation
 import Glibc
 import KVBase
 import OperatorClient
 
-/// The daemons of a playground. A copy of what the directory says; changes are written at once.
+/// Starts and stops the daemons of a playground. Each process is recorded in its directory.
 struct Playground {
     let directory: PlaygroundDirectory
     private(set) var state: PlaygroundState
-    let signals: SignalWatch
+    let signals = SignalWatch()
 
-    /// Seconds a daemon gets to end after SIGTERM.
+    /// The seconds that a daemon gets to exit after SIGTERM, before it is killed.
     static let stopSeconds = 15.0
-    /// How long a daemon that was started waits for what others lack.
-    private static let clusterPatience = 15.0
+    /// The seconds that `playground start` waits for the cluster once the daemon itself is alive.
+    private static let clusterWaitSeconds = 15.0
+    private static let interruption = "interrupted while starting"
 
-    init(_ directory: PlaygroundDirectory, _ state: PlaygroundState, _ signals: SignalWatch) {
+    init(_ directory: PlaygroundDirectory, _ state: PlaygroundState) {
         self.directory = directory
         self.state = state
-        self.signals = signals
     }
 
     var daemons: [DaemonPlan] { directory.daemons(state) }
@@ -29,33 +31,38 @@ struct Playground {
         identityDirectory.flatMap { try? ClientIdentity(directory: $0) }
     }
 
+    var controllers: ControllerClient {
+        ControllerClient(
+            addresses: daemons.filter { $0.kind == .controller }.map(\.address), identity: identity)
+    }
+
     func isRunning(_ daemon: DaemonPlan) -> Bool {
         state.processes[daemon.name]?.isRunning(daemon) ?? false
     }
 
-    /// Waits for daemons that were killed a moment ago: they seem to run as long as they hold their files.
-    func awaitEnding() throws(Failure) {
+    /// Waits for daemons that were just killed, since they seem to run while they hold their files.
+    func awaitExits() throws(Failure) {
         let deadline = Deadline(seconds: 10)
-        while !deadline.hasPassed, state.processes.values.contains(where: \.isEnding) {
-            try waitUnlessStopped(milliseconds: 10)
+        while !deadline.hasPassed, state.processes.values.contains(where: \.isExiting) {
+            try signals.check(after: 10, Self.interruption)
         }
     }
 
-    /// Takes up what another kvctl changed; false when the playground is gone.
+    /// Rereads the state, which another kvctl may have changed. Returns false if it is gone.
     mutating func reload() throws(Failure) -> Bool {
         guard let state = try directory.state() else { return false }
         self.state = state
         return true
     }
 
-    /// Lets the next start run Prometheus as `plan` says. It is no part of the cluster, so that an
-    /// old playground may get one; one that runs goes on with the rules that it has.
+    /// Sets the plan for the next start of Prometheus, unless Prometheus is already running.
     mutating func use(_ plan: PrometheusPlan) {
         guard !daemons.contains(where: { $0.kind == .prometheus && isRunning($0) }) else { return }
         state.plan.prometheus = plan
     }
 
-    /// Lets daemons of these kinds back up to `location` from their next start on: the metadata or the data.
+    /// Sets a backup option for the next start. Throws if a daemon of these `kinds` is running with
+    /// another value.
     mutating func use(
         _ location: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
         by kinds: [DaemonPlan.Kind]
@@ -76,14 +83,14 @@ struct Playground {
         state.plan[keyPath: backup] = location
     }
 
-    /// Plans nodes that are not there yet, and names them. They stay with the playground once one of them was started.
+    /// Adds nodes to the plan and returns their names. The plan is saved when one of them starts.
     mutating func add(nodes count: Int, isSpare: Bool) throws(Failure) -> [String] {
         let former = Set(daemons.map(\.name))
-        guard state.plan.nodesNow + count <= PlaygroundPlan.nodesMax else {
+        guard state.plan.totalNodes + count <= PlaygroundPlan.nodesMax else {
             throw Failure(
                 .refused,
                 "a playground can have at most \(PlaygroundPlan.nodesMax) nodes, and this "
-                    + "one has \(state.plan.nodesNow)")
+                    + "one has \(state.plan.totalNodes)")
         }
         state.plan.added = (state.plan.added ?? []) + Array(repeating: isSpare, count: count)
         return daemons.map(\.name).filter { !former.contains($0) }
@@ -91,8 +98,8 @@ struct Playground {
 
     // MARK: Starting
 
-    /// Throws when a port that `daemons` need is taken, and stays so for a moment: a process that
-    /// was just killed keeps its ports until its last thread has returned from the disk.
+    /// Throws if a port of `daemons` stays in use for two seconds. A process that was just killed
+    /// keeps its ports until its last thread has finished its I/O.
     func checkPorts(of daemons: [DaemonPlan]) throws(Failure) {
         let deadline = Deadline(seconds: 2)
         for daemon in daemons {
@@ -121,13 +128,13 @@ struct Playground {
                 .failure, "there is no program \(daemon.binary): build it first (make build)")
         }
         try checkPorts(of: daemons)
-        try directory.create(directory.path + "/logs")
+        try LocalFiles.createDirectory(directory.path + "/logs")
         let isNew = state.nodeIDs.isEmpty
         for daemon in daemons {
             if daemon.kind == .router {
-                try directory.create(daemon.home)
+                try LocalFiles.createDirectory(daemon.home)
             } else {
-                for data in daemon.data { try directory.create(data) }
+                for data in daemon.data { try LocalFiles.createDirectory(data) }
             }
             if daemon.kind == .prometheus, let prometheus = state.plan.prometheus {
                 try directory.write(
@@ -135,57 +142,87 @@ struct Playground {
                         asking: self.daemons.filter { $0.kind == .controller }),
                     to: "prometheus.yml", of: daemon)
             }
-            try admit(daemon)
+            try issueCertificate(daemon)
             state.processes[daemon.name] = try DaemonProcess.spawn(daemon)
+            state.removedNodes?.removeAll { $0 == daemon.name }
             try directory.save(state)
-            if isNew, daemon.kind == .node { try awaitAdmission(of: daemon) }
+            if isNew, daemon.kind == .node { try awaitRegistration(of: daemon) }
         }
     }
 
-    /// Sees to it that a daemon has its certificate, and who started it too.
-    private func admit(_ daemon: DaemonPlan) throws(Failure) {
+    /// Issues the certificates of a daemon and of the playground's owner, if they are missing.
+    private func issueCertificate(_ daemon: DaemonPlan) throws(Failure) {
         guard let security = state.plan.security,
             [.controller, .node, .router].contains(daemon.kind)
         else { return }
         let authority = try PlaygroundCA(
-            of: daemons, copy: directory.authority, security)
-        try authority.admit(daemon)
-        if let own = directory.publicFile(state).identity { try authority.admitPerson(in: own) }
+            of: daemons, copy: directory.rootSecretDirectory, security)
+        try authority.issueCertificate(daemon)
+        if let own = directory.publicFile(state).identity {
+            try authority.issueOwnerCertificate(in: own)
+        }
     }
 
-    /// Who started a closed playground stays known there: another authority may have taken over since.
+    /// Reissues the certificate of a secure playground's owner if the CA has changed since.
     static func renewIdentity(in path: String) throws(Failure) {
         let directory = try PlaygroundDirectory(path)
         guard let state = try directory.state(), let security = state.plan.security,
             let own = directory.publicFile(state).identity, directory.ownershipRefusal == nil
         else { return }
         try PlaygroundCA(
-            of: directory.daemons(state), copy: directory.authority, security
-        ).admitPerson(in: own)
+            of: directory.daemons(state), copy: directory.rootSecretDirectory, security
+        ).issueOwnerCertificate(in: own)
     }
 
-    /// Lets a new node register before the next one starts, so that node-1 gets id 1 and so on. One
-    /// that takes long, or dies, is found out by `waitUntilReady`.
-    private func awaitAdmission(of daemon: DaemonPlan) throws(Failure) {
+    /// Returns those of the stopped `daemons` that are nodes which the cluster has removed, and
+    /// records them. Only an active controller knows that, so this starts the controllers first.
+    /// A node whose data was deleted does not count, because it can join as a new node.
+    mutating func findRemovedNodes(among stopped: [DaemonPlan]) throws(Failure) -> [String] {
+        let former = stopped.filter { daemon in
+            daemon.kind == .node && state.nodeIDs[daemon.name] != nil
+                && daemon.data.contains {
+                    (try? FileManager.default.contentsOfDirectory(atPath: $0))?.isEmpty == false
+                }
+        }
+        guard !former.isEmpty else { return [] }
+        try checkPorts(of: stopped)
+        let first = stopped.filter { $0.kind == .etcd || $0.kind == .controller }
+        try start(first)
+        // Without an active controller all nodes start, and `waitUntilReady` reports the cause.
+        let deadline = Deadline(seconds: 5)
+        var members: [String]?
+        while members == nil, !deadline.hasPassed, first.allSatisfy(isRunning) {
+            members = try? controllers.call(API.ListNodes(), deadline: deadline).nodes.map(\.name)
+            if members == nil { try signals.check(after: 20, Self.interruption) }
+        }
+        guard let members else { return [] }
+        let check = ReadinessCheck(self)
+        let removed = former.map(\.name).filter { name in
+            !members.contains(name)
+                && (state.removedNodes?.contains(name) == true || check.hasLoggedRemoval(of: name))
+        }
+        for name in removed { state.processes[name] = nil }
+        state.removedNodes = removed.isEmpty ? nil : removed
+        try directory.save(state)
+        return removed
+    }
+
+    /// Waits briefly for a new node to register, so that node-1 gets ID 1 and so on.
+    /// `waitUntilReady` reports a node that is slow or dies.
+    private func awaitRegistration(of daemon: DaemonPlan) throws(Failure) {
         let deadline = Deadline(seconds: 2)
         while !deadline.hasPassed, isRunning(daemon) {
             let page = try? AdminPage.get("/readyz", from: daemon.admin, deadline: deadline)
             if page?.status == 200 { return }
-            try waitUnlessStopped(milliseconds: 10)
+            try signals.check(after: 10, Self.interruption)
         }
     }
 
-    private func waitUnlessStopped(milliseconds: Int) throws(Failure) {
-        if signals.waitForStop(milliseconds: milliseconds) {
-            throw Failure(.interrupted, "interrupted while starting")
-        }
-    }
-
-    /// Waits until `daemons` serve and every group of the cluster has a leader, `seconds` at most;
-    /// notices a daemon that dies at once.
+    /// Waits up to `seconds` until `daemons` are ready and every group has a leader. Throws at once
+    /// if a daemon exits.
     mutating func waitUntilReady(_ daemons: [DaemonPlan], seconds: Double) throws(Failure) {
         let deadline = Deadline(seconds: seconds)
-        var readiness = ReadinessCheck(self, skipsForgotten: true)
+        var readiness = ReadinessCheck(self, skipsRemoved: true)
         while let obstacle = try obstacle(to: daemons, &readiness) {
             if deadline.hasPassed {
                 throw Failure(
@@ -193,23 +230,23 @@ struct Playground {
                     "not ready after \(Int(seconds)) s: \(obstacle.reason)"
                         + tail(of: obstacle.daemon))
             }
-            try waitUnlessStopped(milliseconds: 50)
+            try signals.check(after: 50, Self.interruption)
         }
-        for name in readiness.forgotten?.sorted() ?? [] {
+        for name in readiness.removed?.sorted() ?? [] {
             Terminal.say("not waiting for \(name): it was removed from the cluster")
         }
     }
 
-    /// Waits until `daemon` does its part, `seconds` at most, and a while for the rest of the cluster. Answers what
-    /// the cluster lacks then, nil when it serves; throws when the daemon itself is not ready.
+    /// Waits up to `seconds` for `daemon`, and throws if it is not ready by then. Returns why the
+    /// rest of the cluster does not serve yet, or nil if it does.
     mutating func waitUntilStarted(
         _ daemon: DaemonPlan, seconds: Double
     ) throws(Failure) -> String? {
         let deadline = Deadline(seconds: seconds)
-        let patience = Deadline(seconds: min(seconds, Self.clusterPatience))
+        let clusterDeadline = Deadline(seconds: min(seconds, Self.clusterWaitSeconds))
         var readiness = ReadinessCheck(self)
         while let obstacle = try obstacle(to: [daemon], &readiness) {
-            if obstacle.isOfCluster, patience.hasPassed, ReadinessCheck.isAlive(daemon) {
+            if obstacle.concernsCluster, clusterDeadline.hasPassed, ReadinessCheck.isAlive(daemon) {
                 return obstacle.reason
             }
             if deadline.hasPassed {
@@ -218,22 +255,21 @@ struct Playground {
                     "\(daemon.name) is running but not ready after \(Int(seconds)) s: \(obstacle.reason)"
                         + tail(of: daemon))
             }
-            if signals.waitForStop(milliseconds: 50) {
-                throw Failure(
-                    .interrupted, "\(daemon.name) is running but not ready yet: \(obstacle.reason)")
-            }
+            try signals.check(
+                after: 50, "\(daemon.name) is running but not ready yet: \(obstacle.reason)")
         }
         return nil
     }
 
-    /// What keeps `daemons` and the cluster from serving; throws when one of them is dead.
+    /// Returns what keeps `daemons` or the cluster from serving. Throws if one of them has exited.
     private mutating func obstacle(
         to daemons: [DaemonPlan], _ readiness: inout ReadinessCheck
     ) throws(Failure) -> ReadinessCheck.Obstacle? {
         for daemon in daemons where !isRunning(daemon) {
             throw Failure(.failure, "\(daemon.name) exited while starting" + tail(of: daemon))
         }
-        let (obstacle, nodes) = readiness.obstacle(to: daemons)
+        let obstacle = readiness.obstacle(to: daemons)
+        let nodes = readiness.nodeIDs
         if nodes != state.nodeIDs, !nodes.isEmpty {
             state.nodeIDs.merge(nodes) { _, new in new }
             try directory.save(state)
@@ -243,7 +279,7 @@ struct Playground {
 
     // MARK: Stopping
 
-    /// Ends `daemons` as when their machines fail: all at once, and none of them can say goodbye.
+    /// Kills `daemons` at once, as a machine failure would. Returns the names of those that ran.
     mutating func kill(_ daemons: [DaemonPlan]) throws(Failure) -> [String] {
         let running = daemons.filter(isRunning)
         signal(SIGKILL, running)
@@ -255,8 +291,8 @@ struct Playground {
         return running.map(\.name)
     }
 
-    /// Ends those of `daemons` that run: Prometheus, routers, nodes, controllers, then etcd, each kind with
-    /// SIGTERM and, when that does not help, SIGKILL. Returns the names of those it ended.
+    /// Stops `daemons` with SIGTERM, or SIGKILL after a timeout, and returns the names of those
+    /// that ran. The order is Prometheus, routers, nodes, controllers and etcd.
     @discardableResult
     mutating func stop(_ daemons: [DaemonPlan]) throws(Failure) -> [String] {
         var stopped: [String] = []
@@ -286,7 +322,7 @@ struct Playground {
         for daemon in daemons { state.processes[daemon.name]?.signal(signal) }
     }
 
-    /// Returns those that still run after `seconds`.
+    /// Waits up to `seconds` for `daemons` to exit, and returns those that still run.
     private func waitForEnd(of daemons: [DaemonPlan], seconds: Double) -> [DaemonPlan] {
         let deadline = Deadline(seconds: seconds)
         var left = daemons.filter(isRunning)
@@ -299,9 +335,11 @@ struct Playground {
 
     // MARK: Helpers
 
-    /// The end of a daemon's log, as the rest of a message.
+    /// Returns the last lines of a daemon's log, formatted to be appended to an error message.
     func tail(of daemon: DaemonPlan) -> String {
-        let lines = LogTail.lines(of: daemon.log, count: 15)
+        let lines =
+            LocalFiles.tail(of: daemon.log, bytesMax: 16_384)?.split(separator: "\n").suffix(15)
+            ?? []
         guard !lines.isEmpty else { return "; its log \(daemon.log) is empty" }
         return "; the end of \(daemon.log):\n" + lines.map { "  " + $0 }.joined(separator: "\n")
     }
@@ -323,20 +361,5 @@ struct Playground {
                 bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
             }
         }
-    }
-}
-
-/// The last lines of a log file.
-enum LogTail {
-    static func lines(of path: String, count: Int) -> [String] {
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { return [] }
-        defer { close(descriptor) }
-        let end = lseek(descriptor, 0, SEEK_END)
-        lseek(descriptor, max(0, end - 16_384), SEEK_SET)
-        var bytes = [UInt8](repeating: 0, count: 16_384)
-        let read = Glibc.read(descriptor, &bytes, bytes.count)
-        return String(decoding: bytes[..<max(0, read)], as: UTF8.self)
-            .split(separator: "\n").suffix(count).map(String.init)
     }
 }

@@ -1,4 +1,4 @@
-// The files of a playground: what it consists of, what runs, and what is its to remove.
+// The state files, lock and subdirectories of a playground.
 
 import FoundationEssentials
 import Glibc
@@ -9,10 +9,12 @@ import SecurityFiles
 struct PlaygroundState: Codable {
     var version = 1
     var plan: PlaygroundPlan { didSet { version = plan.version } }
-    /// By daemon name. A process may have died since.
+    /// The processes that were started, by daemon name. A process may have died since.
     var processes: [String: DaemonProcess] = [:]
     /// Ids that the controller gave to nodes, by name.
     var nodeIDs: [String: Int] = [:]
+    /// The nodes that `playground up` leaves stopped because the cluster has removed them.
+    var removedNodes: [String]?
 
     init(plan: PlaygroundPlan) {
         self.plan = plan
@@ -20,14 +22,14 @@ struct PlaygroundState: Codable {
     }
 }
 
-/// A directory with a playground in it, or one that is to get one.
+/// The directory of an existing or future playground.
 ///
-/// `playground.json` is for everyone to read, `playground-state.json` for kvctl itself. Both are
+/// `playground.json` is for other programs, and `playground-state.json` for kvctl itself. Both are
 /// replaced atomically.
 struct PlaygroundDirectory {
-    /// Absolute, without a slash at the end.
+    /// The absolute path, without a trailing slash.
     let path: String
-    /// Where the daemons' programs are.
+    /// The directory that holds the daemons' executables.
     let binaries: String
 
     private static let stateName = "playground-state.json"
@@ -39,21 +41,15 @@ struct PlaygroundDirectory {
         if !absolute.hasPrefix("/") {
             absolute = FileManager.default.currentDirectoryPath + "/" + absolute
         }
-        if let resolved = realpath(absolute, nil) {
-            absolute = String(cString: resolved)
-            free(resolved)
-        }
+        absolute = LocalFiles.realPath(absolute) ?? absolute
         while absolute.count > 1, absolute.hasSuffix("/") { absolute.removeLast() }
         guard !absolute.contains(","), absolute != "/" else {
             throw Failure(.usage, "\(absolute) cannot hold a playground: choose another directory")
         }
         path = absolute
-        guard let program = realpath("/proc/self/exe", nil) else {
-            throw Failure(
-                .failure, "cannot find kvctl's own path: \(String(cString: strerror(errno)))")
+        guard let programPath = LocalFiles.realPath("/proc/self/exe") else {
+            throw .system("cannot find kvctl's own path")
         }
-        defer { free(program) }
-        let programPath = String(cString: program)
         let own = String(
             programPath[..<(programPath.lastIndex(of: "/") ?? programPath.startIndex)])
         // The packages install kvctl in bin, and the daemons in sbin.
@@ -72,9 +68,7 @@ struct PlaygroundDirectory {
             }
             return nil
         }
-        try failing { () throws(ClientError) in
-            try PlaygroundFile.refuseNewer(data, file(Self.stateName))
-        }
+        try failing(PlaygroundFile.refuseNewer(data, file(Self.stateName)))
         do {
             return try JSONDecoder().decode(PlaygroundState.self, from: data)
         } catch {
@@ -82,14 +76,15 @@ struct PlaygroundDirectory {
         }
     }
 
-    /// Where kvctl has the seal beside the controllers, which tests and people are free to wipe.
-    var authority: String { file("authority") }
+    /// The directory with kvctl's copy of the CA root secret, which survives wiping the
+    /// controllers.
+    var rootSecretDirectory: String { file("authority") }
 
     func daemons(_ state: PlaygroundState) -> [DaemonPlan] {
         state.plan.daemons(in: path, binaries: binaries)
     }
 
-    /// Writes both files.
+    /// Writes `playground-state.json` and `playground.json`.
     func save(_ state: PlaygroundState) throws(Failure) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted, .withoutEscapingSlashes]
@@ -100,7 +95,7 @@ struct PlaygroundDirectory {
         try replace(PlaygroundFile.fileName, with: Data(text.utf8))
     }
 
-    /// What `playground.json` says of `state`.
+    /// Returns the content of `playground.json` for `state`.
     func publicFile(_ state: PlaygroundState) -> PlaygroundFile {
         var file = PlaygroundFile(routers: [], nodes: [], controllers: [])
         if state.version > 1 { file.version = state.version }
@@ -133,32 +128,22 @@ struct PlaygroundDirectory {
         DirectoryOwnership(path).refusal.map { Failure(.refused, $0) }
     }
 
-    /// Creates the directory, or the one of a daemon in it.
-    func create(_ directory: String) throws(Failure) {
-        do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true)
-        } catch {
-            throw Failure(.failure, "cannot create \(directory): \(error)")
-        }
-    }
-
     /// Writes the file `name` in the directory of `daemon`.
     func write(_ text: String, to name: String, of daemon: DaemonPlan) throws(Failure) {
         try replace("\(daemon.name)/\(name)", with: Data(text.utf8))
     }
 
-    /// Keeps other kvctl processes from changing the playground until the result goes away.
-    /// Precondition: the directory exists.
+    /// Locks out other kvctl processes while the returned object lives. The directory must exist.
     func lock() throws(Failure) -> PlaygroundLock {
         try PlaygroundLock(file(Self.lockName))
     }
 
     /// The playground's subdirectories that exist.
     func folders(_ state: PlaygroundState) -> [String] {
-        (daemons(state).map(\.home) + [file("logs"), file(Self.identityName), authority]).filter {
-            access($0, F_OK) == 0
-        }
+        (daemons(state).map(\.home) + [file("logs"), file(Self.identityName), rootSecretDirectory])
+            .filter {
+                access($0, F_OK) == 0
+            }
     }
 
     /// Removes what the playground made, and the directory itself when nothing else is in it.
@@ -194,9 +179,7 @@ final class PlaygroundLock {
 
     fileprivate init(_ path: String) throws(Failure) {
         descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
-        guard descriptor >= 0 else {
-            throw Failure(.failure, "cannot open \(path): \(String(cString: strerror(errno)))")
-        }
+        guard descriptor >= 0 else { throw .system("cannot open \(path)") }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
             close(descriptor)
             throw Failure(

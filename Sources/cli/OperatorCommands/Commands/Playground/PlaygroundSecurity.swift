@@ -8,7 +8,7 @@ import KVBase
 import SecurityCore
 import SecurityFiles
 
-/// How the daemons of a playground know each other. Raw values are in its state.
+/// The authentication mode of a playground. The raw values are stored in its state file.
 enum PlaygroundSecurity: String, Codable {
     /// Daemons use mTLS but also accept unauthenticated peers.
     case accept
@@ -23,21 +23,21 @@ enum PlaygroundSecurity: String, Codable {
     }
 }
 
-/// Signs certificates. Requires only read access to the controllers' directories.
+/// Issues a playground's certificates. It needs only read access to the controllers' directories.
 struct PlaygroundCA {
     private let rootSecret: Bytes
     private let state: SecurityState
     private let signer: Signer
     private let now = UInt64(Date().timeIntervalSince1970 * 1_000)
 
-    /// The person at this machine.
+    /// The identity of the playground's owner.
     static let admin = Identity(.user, "admin")
     private static let day: Int64 = 86_400
     private static let hosts = ["localhost", "127.0.0.1", "::1"]
 
-    private typealias Known = (seal: Bytes, state: SecurityState, signer: Signer)
+    private typealias Known = (rootSecret: Bytes, state: SecurityState, signer: Signer)
 
-    /// `copy`: a directory of kvctl's own, for the seal.
+    /// `copy` is the directory in which kvctl keeps its own copy of the CA root secret.
     init(
         of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
     ) throws(Failure) {
@@ -59,12 +59,12 @@ struct PlaygroundCA {
                     + " secrets: move away all but the one to use")
         }
         (rootSecret, state, signer) =
-            known ?? Self.found(security, rootSecret: secrets.first ?? RootSecret.generate())
-        if kept != rootSecret { Self.keep(rootSecret, in: copy) }
+            known ?? Self.newState(security, rootSecret: secrets.first ?? RootSecret.generate())
+        if kept != rootSecret { Self.saveCopy(rootSecret, in: copy) }
     }
 
-    /// The newest security state of any controller. If all have lost their directories, that of the other daemons which
-    /// matches one of `secrets`. Nil if no daemon has one.
+    /// Returns the newest security state of any controller or, if all were wiped, that of another
+    /// daemon which matches one of `secrets`. Returns nil if no daemon has one.
     private static func find(_ daemons: [DaemonPlan], _ secrets: [Bytes]) throws(Failure) -> Known?
     {
         if let known = try newest(daemons.filter { $0.kind == .controller }, nil) { return known }
@@ -90,7 +90,7 @@ struct PlaygroundCA {
         return newest
     }
 
-    private static func found(_ security: PlaygroundSecurity, rootSecret: Bytes) -> Known {
+    private static func newState(_ security: PlaygroundSecurity, rootSecret: Bytes) -> Known {
         let signer = Signer(rootSecret: rootSecret, number: 1)
         let state = SecurityState(
             number: 1, mode: security.mode, dialsSecurely: true,
@@ -106,18 +106,19 @@ struct PlaygroundCA {
     }
 
     private static func content(_ paths: [String]) throws(Failure) -> SecurityDirectory.Content {
-        try failing { () throws(DatabaseError) in try SecurityDirectory(paths).read().content }
+        try failing(library: SecurityDirectory(paths).read().content)
     }
 
-    /// Without it the playground goes on until all controllers lose their directories.
-    private static func keep(_ rootSecret: Bytes, in copy: String) {
+    /// Saves a copy of the CA root secret. Errors are ignored: it matters only if all controllers
+    /// are wiped.
+    private static func saveCopy(_ rootSecret: Bytes, in copy: String) {
         var content = SecurityDirectory.Content()
         content.rootSecret = rootSecret
         try? SecurityDirectory([copy]).write(content, [.seal])
     }
 
-    /// Gives a daemon what it proves itself with, unless it has that.
-    func admit(_ daemon: DaemonPlan) throws(Failure) {
+    /// Issues a key and certificate to a daemon that has none yet.
+    func issueCertificate(_ daemon: DaemonPlan) throws(Failure) {
         let kind: Identity.Kind
         switch daemon.kind {
         case .controller: kind = .controller
@@ -133,29 +134,25 @@ struct PlaygroundCA {
                 .refused,
                 "\(directory.paths[0])/seal is not this playground's CA root secret: move it away")
         }
-        try failing { () throws(DatabaseError) in
-            var content = issue(Identity(kind, daemon.name), days: 30)
-            content.state = kind == .node ? state.withoutPasswords : state
-            content.rootSecret = kind == .controller ? rootSecret : nil
-            try directory.write(content, Set(SecurityDirectory.File.allCases))
-        }
+        var content = issue(Identity(kind, daemon.name), days: 30)
+        content.state = kind == .node ? state.withoutPasswords : state
+        content.rootSecret = kind == .controller ? rootSecret : nil
+        try failing(library: directory.write(content, Set(SecurityDirectory.File.allCases)))
     }
 
-    /// Gives the person at this machine a certificate, for kvctl and clients of the Redis protocol; another one when another
-    /// authority signs.
-    func admitPerson(in path: String) throws(Failure) {
-        let directory = SecurityDirectory([path])
-        try failing { () throws(DatabaseError) in
-            let known = try directory.read().content
-            guard
-                known.chain.first?.isSigned(by: signer.certificate) != true
-                    || known.state?.authorities != state.authorities
-            else { return }
-            // Two at once write what fits together.
-            var content = issue(Self.admin, days: 3_650, known.key)
-            content.state = state.withoutPasswords
-            try directory.write(content, Set(SecurityDirectory.File.allCases))
-        }
+    /// Issues the owner's certificate for kvctl and Redis clients, unless one from the current CA
+    /// exists.
+    func issueOwnerCertificate(in path: String) throws(Failure) {
+        let known = try Self.content([path])
+        guard
+            known.chain.first?.isSigned(by: signer.certificate) != true
+                || known.state?.authorities != state.authorities
+        else { return }
+        // The key is reused, so that concurrent runs write a matching key and certificate.
+        var content = issue(Self.admin, days: 3_650, known.key)
+        content.state = state.withoutPasswords
+        try failing(
+            library: SecurityDirectory([path]).write(content, Set(SecurityDirectory.File.allCases)))
     }
 
     private func issue(

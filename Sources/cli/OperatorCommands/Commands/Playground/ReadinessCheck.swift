@@ -1,142 +1,118 @@
-// When a playground accepts writes: every group is served, every router has a map, the level has plain keys.
+// Checks whether a playground is ready to accept writes.
 
 import AdminAPI
 import KVBase
 import OperatorClient
 
-/// Asks the daemons how far they are.
+/// Checks whether the daemons of a playground are ready to accept writes.
 struct ReadinessCheck {
-    /// What is still missing, and the daemon whose log most likely tells why.
+    /// Why the playground is not ready, and the daemon whose log most likely shows the cause.
     struct Obstacle {
         var reason: String
         var daemon: DaemonPlan
         /// Whether the obstacle concerns the whole cluster rather than one daemon.
-        var isOfCluster = true
+        var concernsCluster = true
     }
 
     private let controllers: ControllerClient
     private let controller: DaemonPlan
     private let all: [DaemonPlan]
     private let groups: Int
+    /// The IDs of the nodes by name, as the controller reported them during the last check.
+    private(set) var nodeIDs: [String: Int] = [:]
 
-    /// Nodes that the cluster has removed, and so refuses; nil where these are waited for like others.
-    private(set) var forgotten: Set<String>?
+    /// The removed nodes that the check has skipped. Nil if it waits for removed nodes too.
+    private(set) var removed: Set<String>?
 
-    init(_ playground: Playground, skipsForgotten: Bool = false) {
-        forgotten = skipsForgotten ? [] : nil
+    init(_ playground: Playground, skipsRemoved: Bool = false) {
+        removed = skipsRemoved ? [] : nil
         all = playground.daemons
         groups = playground.state.plan.groups
-        let plans = all.filter { $0.kind == .controller }
-        controller = plans[0]
-        controllers = ControllerClient(
-            addresses: plans.map(\.address), identity: playground.identity)
+        controller = all.filter { $0.kind == .controller }[0]
+        controllers = playground.controllers
     }
 
-    /// What keeps `daemons` and the cluster from serving, nil when nothing does; and the ids of the
-    /// nodes that the controller knows.
-    mutating func obstacle(to daemons: [DaemonPlan]) -> (Obstacle?, nodes: [String: Int]) {
+    /// Returns what keeps `daemons` or the cluster from serving, or nil if nothing does.
+    mutating func obstacle(to daemons: [DaemonPlan]) -> Obstacle? {
+        nodeIDs = [:]
+        func own(_ daemon: DaemonPlan, _ reason: String) -> Obstacle {
+            Obstacle(reason: reason, daemon: daemon, concernsCluster: false)
+        }
         for daemon in daemons where daemon.kind == .controller {
+            let one = ControllerClient(addresses: [daemon.address], identity: controllers.identity)
             do throws(ClientError) {
-                _ = try ControllerClient(
-                    addresses: [daemon.address], identity: controllers.identity
-                ).call(
-                    API.ListControllers(), deadline: Deadline(seconds: 1))
+                _ = try one.call(API.ListControllers(), deadline: Deadline(seconds: 1))
             } catch {
-                return (
-                    Obstacle(reason: error.message, daemon: daemon, isOfCluster: false), [:]
-                )
+                return own(daemon, error.message)
             }
         }
         let status: APIReply<StatusView>
         do throws(ClientError) {
             status = try controllers.call(API.Status(), deadline: Deadline(seconds: 1))
         } catch {
-            return (Obstacle(reason: error.message, daemon: controller), [:])
+            return Obstacle(reason: error.message, daemon: controller)
         }
-        var ids: [String: Int] = [:]
         var states: [String: String] = [:]
         for node in status.nodes {
-            ids[node.name] = Int(node.id)
+            nodeIDs[node.name] = Int(node.id)
             states[node.name] = node.state
         }
         for daemon in daemons where daemon.kind == .node {
             if states[daemon.name] == nil, isSkipped(daemon.name) { continue }
             let state = states[daemon.name] ?? "not registered"
-            // All but dead ones serve; on a busy machine every disk may answer late at first.
+            // A degraded node counts as ready: on a busy machine every disk is slow at first.
             guard ["up", "spare", "ill", "maintenance", "draining"].contains(state) else {
-                return (
-                    Obstacle(
-                        reason: "\(daemon.name) is \(state)", daemon: daemon, isOfCluster: false),
-                    ids
-                )
+                return own(daemon, "\(daemon.name) is \(state)")
             }
         }
         let known = status.groups
         guard known.count >= groups else {
-            let reason = "\(known.count) of \(groups) groups placed"
-            return (Obstacle(reason: reason, daemon: controller), ids)
+            return Obstacle(reason: "\(known.count) of \(groups) groups placed", daemon: controller)
         }
-        for group in known
-        where group.leader.value == nil && group.served != true {
+        for group in known where group.leader.value == nil && group.served != true {
             let member = group.replicas.first?.node
-            let daemon = all.first { $0.name == member } ?? controller
-            return (
-                Obstacle(
-                    reason: "group \(group.id) "
-                        + (group.leaderless == true ? "is not served" : "has no leader"),
-                    daemon: daemon), ids
-            )
+            let problem = group.leaderless == true ? "is not served" : "has no leader"
+            return Obstacle(
+                reason: "group \(group.id) \(problem)",
+                daemon: all.first { $0.name == member } ?? controller)
         }
         for daemon in daemons where daemon.kind == .router {
             let page = try? AdminPage.get(
                 "/readyz", from: daemon.admin, deadline: Deadline(seconds: 1))
             guard page?.status == 200 else {
                 let reason = page?.body.split(separator: "\n").first.map(String.init) ?? "no answer"
-                return (
-                    Obstacle(
-                        reason: "\(daemon.name) is not ready: \(reason)", daemon: daemon,
-                        isOfCluster: false), ids
-                )
+                return own(daemon, "\(daemon.name) is not ready: \(reason)")
             }
         }
         if isUpgrading() {
-            return (
-                Obstacle(
-                    reason: "the cluster format version is not finalized yet", daemon: controller),
-                ids
-            )
+            return Obstacle(
+                reason: "the cluster format version is not finalized yet", daemon: controller)
         }
-        for daemon in daemons where daemon.kind == .prometheus {
-            let page = try? AdminPage.get(
-                "/-/ready", from: daemon.admin, deadline: Deadline(seconds: 1))
-            guard page?.status == 200 else {
-                return (
-                    Obstacle(
-                        reason: "\(daemon.name) is not ready", daemon: daemon, isOfCluster: false),
-                    ids
-                )
-            }
+        return daemons.first { $0.kind == .prometheus && !Self.isAlive($0) }
+            .map { own($0, "\($0.name) is not ready") }
+    }
+
+    /// Returns whether the event log records that a node of this name was removed.
+    func hasLoggedRemoval(of name: String) -> Bool {
+        let log = try? controllers.call(
+            API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
+        return (log?.decisions ?? []).contains { entry in
+            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
         }
-        return (nil, ids)
     }
 
     /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
     private mutating func isSkipped(_ name: String) -> Bool {
-        guard let forgotten else { return false }
-        if forgotten.contains(name) { return true }
-        let log = try? controllers.call(
-            API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
-        let wasRemoved = log?.decisions.contains { entry in
-            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
-        }
-        guard wasRemoved == true else { return false }
-        self.forgotten?.insert(name)
+        guard let removed else { return false }
+        if removed.contains(name) { return true }
+        guard hasLoggedRemoval(of: name) else { return false }
+        self.removed?.insert(name)
         return true
     }
 
     /// Whether the format version is about to rise without a waiting period.
     private func isUpgrading() -> Bool {
-        // A controller of the first release knows no levels.
+        // Release 0.1 has no format versions, and does not know the call.
         guard
             let upgrade = try? controllers.call(
                 API.UpgradeStatus(), deadline: Deadline(seconds: 1)),
@@ -149,7 +125,7 @@ struct ReadinessCheck {
         }
     }
 
-    /// Whether a daemon does what it can without the others.
+    /// Returns whether a daemon passes its liveness check, which does not depend on other daemons.
     static func isAlive(_ daemon: DaemonPlan) -> Bool {
         let page =
             switch daemon.kind {

@@ -9,8 +9,8 @@ import SecurityFiles
 
 /// Logs a user in, and saves the cluster and the certificate as a context.
 enum Login {
-    /// Gets a certificate and saves it as the current context. Returns its directory, which
-    /// `credentials` receives too, and its expiry in Unix milliseconds.
+    /// Obtains a certificate and saves it as the current context. Returns the certificate's
+    /// directory, which is also passed to `credentials`, and its expiry in Unix milliseconds.
     static func run(
         _ name: String, at addresses: [String], context label: String, _ invocation: Invocation,
         credentials: (String) throws(Failure) -> (ControllerTrust, password: Bytes)
@@ -40,9 +40,8 @@ enum Login {
             }.filter { own.isSigned(by: $0) }
         content.state = admission.state
         try Contexts.makeDirectory()
-        try failing { () throws(DatabaseError) in
-            try SecurityDirectory([directory]).write(content, [.key, .certificate, .state])
-        }
+        try failing(
+            library: SecurityDirectory([directory]).write(content, [.key, .certificate, .state]))
         contexts.contexts[label] = .init(controllers: addresses, identity: directory)
         contexts.current = label
         try contexts.write()
@@ -55,7 +54,7 @@ enum Login {
         _ timeout: Double
     ) throws(Failure) -> Admission {
         var last = Failure(.unreachable, "no controller answers")
-        // Wrong passwords are answered later and later.
+        // The controller delays its response after wrong passwords.
         let deadline = Deadline(seconds: max(timeout, 15))
         for address in addresses {
             do throws(ClientError) {

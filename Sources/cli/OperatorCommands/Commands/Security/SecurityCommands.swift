@@ -13,10 +13,7 @@ enum SecurityCommands {
             path: ["security", "status"],
             summary: "show the authentication (mTLS) mode and the next step",
             examples: ["security status --dir /tmp/rk", "security status --dir /tmp/rk -o json"],
-            run: { (invocation) throws(Failure) in
-                try invocation.output.show(
-                    API.SecurityStatus(), from: Cluster(invocation), SecurityReport.lines)
-            }),
+            run: Command.showing(API.SecurityStatus(), SecurityReport.lines)),
         Command(
             path: ["security", "accept"],
             summary: "enable mTLS, but still accept unauthenticated connections",
@@ -37,7 +34,7 @@ enum SecurityCommands {
             flags: [
                 .toggle("dry-run", "only list what would be cut off"),
                 .option("without", "NAME,...", "proceed even if these daemons have no certificate"),
-                .toggle("yes", "do not ask for confirmation"),
+                .yes,
             ],
             examples: [
                 "security require --dry-run --dir /tmp/rk", "security require --yes --dir /tmp/rk",
@@ -47,7 +44,7 @@ enum SecurityCommands {
             path: ["security", "disable"],
             summary: "disable authentication: every connection has full access",
             details: "Certificates are kept, and kvctl security accept reuses them.",
-            flags: [.toggle("yes", "do not ask for confirmation")],
+            flags: [.yes],
             examples: ["security disable --yes --dir /tmp/rk"], run: openConnections),
         Command(
             path: ["security", "admin"],
@@ -98,25 +95,22 @@ enum SecurityCommands {
         if !invocation.has("no-wait") {
             status = try settledStatus(cluster)
         }
-        invocation.output.print(status, SecurityReport.lines)
-        return .ok
+        return invocation.output.print(status, SecurityReport.lines)
     }
 
     private static func requireAuthentication(_ invocation: Invocation) throws(Failure) -> ExitCode
     {
         let cluster = try Cluster(invocation)
-        let names = (invocation.string("without") ?? "").split(separator: ",")
-            .map(String.init)
+        let names = invocation.list("without")
         let request = API.RequireAuthentication(without: names)
         let plan = try settledStatus(cluster, planning: request)
-        let (clients, silent) = try unprovenClients(cluster)
+        let (clients, silent) = try unauthenticatedClients(cluster)
         let cutOff = SecurityReport.cutOff(plan.body, clients, silent: silent, Palette(invocation))
         guard !invocation.has("dry-run") else {
             var fields = plan.json.fields
             fields["clients"] = JSONValue(encoding: clients)
             fields["silentRouters"] = JSONValue(encoding: silent)
-            invocation.output.print(JSONValue.object(fields)) { _ in cutOff }
-            return .ok
+            return invocation.output.print(JSONValue.object(fields)) { _ in cutOff }
         }
         let count = plan.strangers.count + clients.count + names.count
         if count > 0 || !silent.isEmpty, !invocation.confirmation.isGiven {
@@ -159,7 +153,7 @@ enum SecurityCommands {
     }
 
     /// Unauthenticated clients of the last 24 h, and the routers that did not report theirs.
-    private static func unprovenClients(
+    private static func unauthenticatedClients(
         _ cluster: Cluster
     ) throws(Failure) -> (clients: [UnauthenticatedClient], silent: [String]) {
         struct Page: Decodable { var clients: [UnauthenticatedClient] }
@@ -188,8 +182,7 @@ enum SecurityCommands {
         // A daemon that has not yet learned that plaintext is allowed would refuse the others.
         _ = try settledStatus(cluster)
         try cluster.call(API.DisableAuthentication())
-        invocation.output.print(try cluster.call(API.SecurityStatus()), SecurityReport.lines)
-        return .ok
+        return invocation.output.print(try cluster.call(API.SecurityStatus()), SecurityReport.lines)
     }
 
     private static func makeAdmin(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -202,9 +195,8 @@ enum SecurityCommands {
                 name: name, isNew: !users.contains { $0.name == name }, enabled: true,
                 role: "admin", password: "only", secret: UserChange.verifier(of: password)), cluster
         )
-        invocation.output.print(
+        return invocation.output.print(
             user.json, line: "\(name) is an admin; to log in: " + Shell.kvctl("user login", name))
-        return .ok
     }
 }
 
@@ -212,7 +204,7 @@ enum SecurityCommands {
 struct UnauthenticatedClient: Codable, Sendable {
     var address: String
     var user: String
-    /// Milliseconds since 1970.
+    /// The time of the client's last request, in Unix milliseconds.
     var lastSeen: Int
     var router: String
 }
@@ -220,18 +212,9 @@ struct UnauthenticatedClient: Codable, Sendable {
 enum SecurityReport {
     static func lines(_ status: SecurityView, _ palette: Palette) -> [String] {
         var lines = [palette.state(status.mode) + ": " + status.summary]
-        let obstacles = status.obstacles
-        for obstacle in obstacles {
-            lines.append(
-                "  \(obstacle.kind) \(obstacle.name) "
-                    + palette.warning(obstacle.reason))
-        }
+        lines += status.obstacles.map { "  \($0.kind) \($0.name) " + palette.warning($0.reason) }
         lines += missingDirectoryHint(status)
-        for authority in status.authorities {
-            lines.append(
-                "CA \(authority.number) (\(authority.phase)): "
-                    + authority.fingerprint)
-        }
+        lines += status.authorities.map { "CA \($0.number) (\($0.phase)): \($0.fingerprint)" }
         if status.mode != "open" { lines += missingAdminHint(status) }
         if let next = status.next.value, next != "kvctl security status" {
             lines.append("next: \(next)")
@@ -239,7 +222,8 @@ enum SecurityReport {
         return lines
     }
 
-    /// Only the router knows why, and tells its log. Nodes and controllers have their data directories.
+    /// Returns advice for routers without a certificate. Unlike other daemons, a router may have no
+    /// directory to store one, and only its log says so.
     static func missingDirectoryHint(_ status: SecurityView) -> [String] {
         let names = status.obstacles.filter {
             $0.kind == "router" && LegacyText.isMissingCertificate($0.reason)
@@ -258,12 +242,12 @@ enum SecurityReport {
         ]
     }
 
-    /// Who would be cut off.
+    /// Lists the daemons and clients that requiring authentication would cut off.
     static func cutOff(
         _ plan: SecurityView, _ clients: [UnauthenticatedClient], silent: [String],
         _ palette: Palette
     ) -> [String] {
-        var table = TextTable([.text("WHO"), .text("WHERE"), .text("WHY")])
+        var table = TextTable(["WHO", "WHERE", "WHY"])
         for daemon in plan.obstacles {
             table.add([
                 "\(daemon.kind) \(daemon.name)", "-", daemon.reason,
@@ -272,7 +256,7 @@ enum SecurityReport {
         for stranger in plan.strangers {
             table.add([
                 stranger.name, stranger.host,
-                "unauthenticated, last seen \(OperationReport.time(Int(clamping: stranger.lastSeen)))",
+                "unauthenticated, last seen \(OperationReport.time(stranger.lastSeen))",
             ])
         }
         for client in clients {

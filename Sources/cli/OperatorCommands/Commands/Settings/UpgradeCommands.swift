@@ -18,8 +18,8 @@ enum UpgradeCommands {
                 """,
             examples: ["upgrade status --dir /tmp/rk", "upgrade status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                invocation.output.print(try upgradeStatus(Cluster(invocation)), UpgradeReport.lines)
-                return .ok
+                return invocation.output.print(
+                    try upgradeStatus(Cluster(invocation)), UpgradeReport.lines)
             }),
         Command(
             path: ["upgrade", "finalize"],
@@ -33,7 +33,7 @@ enum UpgradeCommands {
                     "without", "NAME,...",
                     "skip these stopped routers and empty or permanently lost nodes; they cannot rejoin with the old release"
                 ),
-                .toggle("yes", "do not ask for confirmation"),
+                .yes,
             ],
             examples: ["upgrade finalize --dir /tmp/rk", "upgrade finalize --yes --dir /tmp/rk"],
             run: finishUpgrade),
@@ -59,10 +59,10 @@ enum UpgradeCommands {
         }
     }
 
-    /// An upgrade may bring several format versions, which are finalized in turn.
+    /// Finalizes, one after the other, every format version that all daemons support.
     private static func finishUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let names = (invocation.string("without") ?? "").split(separator: ",")
+        let names = invocation.list("without")
         var status = try upgradeStatus(cluster)
         var isFirst = true
         while let next = status.next.value,
@@ -74,24 +74,23 @@ enum UpgradeCommands {
                     word: "finish")
             }
             isFirst = false
-            try finish(cluster, API.FinishUpgrade(without: names.map(String.init)))
+            try finish(cluster, API.FinishUpgrade(without: names))
             status = try wait(cluster, "is not finalized yet") { $0.level >= next }
         }
-        invocation.output.print(status) { status, _ in [status.summary] }
-        return .ok
+        return invocation.output.print(status) { status, _ in [status.summary] }
     }
 
     private static func isSupportedByAll(
-        _ status: UpgradeView, _ level: UInt8, without names: [Substring]
+        _ status: UpgradeView, _ level: UInt8, without names: [String]
     )
         -> Bool
     {
         status.daemons.allSatisfy {
-            $0.highest.value ?? 0 >= level || names.contains($0.name[...])
+            $0.highest.value ?? 0 >= level || names.contains($0.name)
         }
     }
 
-    /// Asks again while the controller takes a step of its own.
+    /// Sends the request, and retries for 5 s while the controller is busy with an upgrade step.
     private static func finish(_ cluster: Cluster, _ request: API.FinishUpgrade) throws(Failure) {
         let deadline = Deadline(seconds: 5)
         while true {
@@ -126,7 +125,7 @@ enum UpgradeCommands {
         return .ok
     }
 
-    /// Asks until `isDone`. Disks take a moment to be marked.
+    /// Polls the upgrade status until `isDone` holds, since all disks must record the new version.
     private static func wait(
         _ cluster: Cluster, _ problem: String, until isDone: (UpgradeView) -> Bool
     ) throws(Failure) -> APIReply<UpgradeView> {
@@ -147,22 +146,19 @@ enum UpgradeCommands {
 
 enum UpgradeReport {
     static func lines(_ status: UpgradeView, _ palette: Palette) -> [String] {
-        let daemons = status.daemons
-        let next = next(daemons, status.next.value ?? 0)
-        var table = TextTable([
-            .text("DAEMON"), .text("VERSION"), .text("FORMATS"), .text("STATE"),
-        ])
-        for daemon in daemons {
+        let next = next(status.daemons, status.next.value ?? 0)
+        let table = palette.table(status.daemons, ["DAEMON", "VERSION", "FORMATS", "STATE"]) {
+            daemon in
             let levels = [daemon.lowest, daemon.highest].compactMap(\.value)
             let obstacle = daemon.obstacle.value ?? (daemon.up ? nil : "down")
             let state = obstacle.map { palette.warning($0) } ?? "ready"
-            table.add([
+            return [
                 daemon.name, daemon.version.value ?? "unknown",
                 Set(levels).sorted().map { "\($0)" }.joined(separator: " to "),
                 state + (daemon.name == next?.name ? ", next" : ""),
-            ])
+            ]
         }
-        var lines = [status.summary] + table.lines(palette)
+        var lines = [status.summary] + table
         if let next {
             let unit =
                 switch next.kind {
@@ -184,8 +180,8 @@ enum UpgradeReport {
         return lines
     }
 
-    /// The daemon to upgrade next: they are listed in that order, but the active controller is the
-    /// last of its kind.
+    /// Returns the daemon to upgrade next: the first outdated one, but the active controller only
+    /// after the other controllers.
     private static func next(_ daemons: [UpgradeView.Daemon], _ level: UInt8) -> UpgradeView.Daemon?
     {
         let old = daemons.filter { $0.highest.value ?? level < level }

@@ -1,26 +1,25 @@
-// What `status` can say while no controller acts, or none is named: what the nodes themselves know.
+// The status that the nodes themselves report, for when no controller is available.
 
 import HealthCore
 import KVBase
 import OperatorClient
 import ShardCore
 
-/// A status made of the nodes' own records. It has the shape of a controller's answer, without what
-/// only a controller knows.
+/// Builds a `status` response from the nodes' own records, for use without a controller.
 struct NodesStatus {
     private let census: NodeCensus
     private let verdict: String
-    /// Why no controller was asked.
+    /// Why the status does not come from a controller.
     private let reason: String
 
-    /// Nil when no node has answered.
+    /// Returns nil if no node has responded.
     init?(_ census: NodeCensus, _ verdict: String, reason: String) {
         guard !census.inventories.isEmpty else { return nil }
         (self.census, self.verdict, self.reason) = (census, verdict, reason)
     }
 
     func reply() throws(Failure) -> APIReply<StatusView> {
-        try failing { () throws(ClientError) in try APIReply(json) }
+        try failing(APIReply(json))
     }
 
     private var json: JSONValue {
@@ -34,12 +33,12 @@ struct NodesStatus {
         }
         return [
             "health": .string(HealthState.unknown.name),
-            "verdict": .string(verdict), "findings": .array(findings.map { .string($0) }),
+            "verdict": .string(verdict), "findings": .texts(findings),
             "cluster": .string(hex(newest.cluster)),
             "revision": .unsigned(newest.mapRevision.rawValue),
             "controllers": [], "routers": [],
             "nodes": .array(nodes.map(describe)), "groups": .array(groups),
-            "tables": .integer(Int64(newest.tables.count)),
+            "tables": .count(newest.tables.count),
         ]
     }
 
@@ -58,7 +57,7 @@ struct NodesStatus {
         let inventory = inventory(of: node.id)
         let state = inventory == nil ? "unreachable" : node.isSpare ? "spare" : "up"
         return [
-            "name": .string(node.name), "id": .integer(Int64(node.id.rawValue)),
+            "name": .string(node.name), "id": .count(node.id.rawValue),
             "state": .string(state), "zone": .string(node.zone),
             "rpc": .string(node.rpcAddress), "admin": .string(node.adminAddress),
             "replicas": Self.count(inventory?.replicas.count),
@@ -67,35 +66,35 @@ struct NodesStatus {
     }
 
     private static func count(_ count: Int?) -> JSONValue {
-        count.map { .integer(Int64($0)) } ?? .null
+        count.map { .count($0) } ?? .null
     }
 
-    /// Every group of which a replica answered, as its leader has it, or else the replica that has
-    /// applied most.
+    /// The groups of all replicas that responded, each as its leader or its most advanced replica
+    /// sees it.
     private var groups: [JSONValue] {
         let replicas = census.inventories.flatMap { inventory in
-            inventory.replicas.map { (node: inventory.node, holding: $0) }
+            inventory.replicas.map { (node: inventory.node, report: $0) }
         }
-        return Set(replicas.map(\.holding.group)).sorted().map { group in
-            let members = replicas.filter { $0.holding.group == group }
-            if members.contains(where: \.holding.isLeaderless) {
+        return Set(replicas.map(\.report.group)).sorted().map { group in
+            let members = replicas.filter { $0.report.group == group }
+            if members.contains(where: \.report.isLeaderless) {
                 return Self.leaderless(group, members)
             }
-            let leader = members.filter(\.holding.isServing).max {
-                $0.holding.term < $1.holding.term
+            let leader = members.filter(\.report.isServing).max {
+                $0.report.term < $1.report.term
             }
-            let (_, view) = leader ?? members.max { $0.holding.applied < $1.holding.applied }!
+            let (_, view) = leader ?? members.max { $0.report.applied < $1.report.applied }!
             let voters = view.voters.map { voter -> JSONValue in
-                let present = members.contains { $0.holding.replica == voter.replica }
+                let present = members.contains { $0.report.replica == voter.replica }
                 let name = nodes.first { $0.id == voter.node }?.name
                 return [
                     "node": .string(name ?? "node \(voter.node)"),
-                    "replica": .integer(Int64(voter.replica.rawValue)),
+                    "replica": .count(voter.replica.rawValue),
                     "state": present ? "active" : "unreachable",
                 ]
             }
             return [
-                "id": .integer(Int64(group.rawValue)), "engine": .string("\(view.engine)"),
+                "id": .count(group.rawValue), "engine": .string("\(view.engine)"),
                 "state": leader == nil ? "unavailable" : "active",
                 "term": .unsigned(view.term.rawValue),
                 "leader": leader.map { .string($0.node.name) } ?? .null,
@@ -103,19 +102,20 @@ struct NodesStatus {
             ]
         }
     }
-    /// Its replicas know nothing of each other, so there may be more than those that answer.
+    /// Describes a group of quorum tables. Its replicas do not know each other, so some may be
+    /// missing.
     private static func leaderless(
-        _ group: GroupID, _ members: [(node: Node, holding: ReplicaInventory)]
+        _ group: GroupID, _ members: [(node: Node, report: ReplicaInventory)]
     ) -> JSONValue {
         [
-            "id": .integer(Int64(group.rawValue)),
-            "engine": .string("\(members[0].holding.engine)"),
+            "id": .count(group.rawValue),
+            "engine": .string("\(members[0].report.engine)"),
             "state": "active", "term": 0, "leader": .null, "leaderless": true,
             "replicas": .array(
                 members.map { node, inventory in
                     [
                         "node": .string(node.name),
-                        "replica": .integer(Int64(inventory.replica.rawValue)), "role": "owner",
+                        "replica": .count(inventory.replica.rawValue), "role": "owner",
                         "state": "active",
                     ]
                 }),

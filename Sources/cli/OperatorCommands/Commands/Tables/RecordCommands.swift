@@ -90,7 +90,7 @@ enum RecordCommands {
         return .ok
     }
 
-    /// Concurrent values of one key.
+    /// Prints the concurrent values of one key in a table that keeps conflicts.
     private static func show(
         _ replies: [RESPReply], of key: String, context: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
@@ -131,9 +131,7 @@ enum RecordCommands {
         guard case .bulk(let sequencer) = reply else { throw unexpected(reply) }
         if let missing { Terminal.say(missing.creation) }
         let text = String(decoding: sequencer, as: UTF8.self)
-        let json: JSONValue = ["sequencer": .string(text)]
-        invocation.output.print(json, line: text)
-        return .ok
+        return invocation.output.print(["sequencer": .string(text)], line: text)
     }
 
     private static func delete(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -145,18 +143,16 @@ enum RecordCommands {
         if count == 0, let report = connection.missing(words[0]) { invocation.warn(report) }
         let json: JSONValue = ["deleted": .bool(count > 0)]
         let text = count > 0 ? "deleted" : "there was no record"
-        invocation.output.print(json, line: text)
-        return .ok
+        return invocation.output.print(json, line: text)
     }
 
-    /// The arguments of a write that the flags ask for.
+    /// Returns the Redis arguments for `--if` and `--replaces`.
     private static func conditions(_ invocation: Invocation) throws(Failure) -> [Bytes] {
         var command: [Bytes] = []
         if let condition = invocation.string("if") {
-            guard condition == "0" || Sequencer(condition) != nil else {
-                throw invocation.usage(
-                    "--if takes a sequencer (the record version shown by get -o json), or 0")
-            }
+            try invocation.require(
+                condition == "0" || Sequencer(condition) != nil,
+                "--if takes a sequencer (the record version shown by get -o json), or 0")
             let sequencer = condition == "0" ? Sequencer.zero.description : condition
             command += [bytes("IF"), bytes(sequencer)]
         }
@@ -177,29 +173,19 @@ enum RecordCommands {
         let table = limit > Limits.listPageDefault ? try? connection.tableID(name) : nil
         var cursor: Bytes?
         repeat {
-            var command = ["KV.LIST", name].map(bytes)
-            if let from = invocation.string("from") { command += [bytes("FROM"), bytes(from)] }
-            if let to = invocation.string("to") { command += [bytes("TO"), bytes(to)] }
-            let page = min(limit - printer.count, Limits.listPageDefault)
-            command += [bytes("LIMIT"), bytes(String(page))]
-            if let cursor { command += [bytes("CURSOR"), cursor] }
+            let command = RecordPage.command(
+                table: bytes(name), from: invocation.string("from"), to: invocation.string("to"),
+                limit: min(limit - printer.count, Limits.listPageDefault), cursor: cursor)
             let reply = try connection.call(command)
             if let table, try connection.tableID(name) != table {
                 throw Failure(
                     .refused, "table '\(name)' was dropped or replaced: the listing is incomplete")
             }
-            // The cursor, then key, value and sequencer of each record.
-            guard let parts = reply.elements, parts.count == 2, let fields = parts[1].elements,
-                fields.count % 3 == 0
-            else { throw unexpected(reply) }
-            for start in stride(from: 0, to: fields.count, by: 3) {
-                guard case .bulk(let key) = fields[start], case .bulk(let value) = fields[start + 1]
-                else { throw unexpected(reply) }
-                printer.add(
-                    record(key: key, value: value, sequencer: fields[start + 2].text ?? ""))
+            guard let page = RecordPage(reply) else { throw unexpected(reply) }
+            for (key, value, sequencer) in page.records {
+                printer.add(record(key: key, value: value, sequencer: sequencer.text ?? ""))
             }
-            cursor = nil
-            if case .bulk(let next) = parts[0] { cursor = next }
+            cursor = page.cursor
         } while cursor != nil && printer.count < limit
         printer.finish(hasMore: cursor != nil)
         if printer.count == 0, let report = connection.missing(name) { invocation.warn(report) }
@@ -214,7 +200,7 @@ enum RecordCommands {
         Failure(.failure, "unexpected response from the router: \(reply)")
     }
 
-    /// A record as JSON; the key with \xNN for what is not printable ASCII.
+    /// Returns a record as JSON. Bytes of the key outside printable ASCII become `\xNN`.
     private static func record(key: Bytes, value: Bytes, sequencer: String) -> JSONValue {
         var record = fields(of: value)
         record["key"] = .string(PrintedKey.escaped(key))
@@ -222,7 +208,7 @@ enum RecordCommands {
         return .object(record)
     }
 
-    /// The exact bytes in base64 where the value is not UTF-8.
+    /// Returns the JSON fields for a value: its text, or Base64 if it is not UTF-8.
     private static func fields(of value: Bytes) -> [String: JSONValue] {
         if let text = String(validating: value, as: UTF8.self) { return ["value": .string(text)] }
         return ["value": .null, "valueBase64": .string(Data(value).base64EncodedString())]
@@ -247,12 +233,12 @@ private struct RecordConnection {
         try TableDescription(of: Bytes(name.utf8), at: router, deadline: cluster.deadline)?.id
     }
 
-    /// Must be the last request, because its reply may remain unread.
+    /// Returns a message if the table is missing. Call it last, since a reply may remain unread.
     func missing(_ name: String) -> String? {
         MissingTable.report(name, at: router, deadline: checkDeadline)
     }
 
-    /// A check that fails, as for a user who may only write, does not prevent the write.
+    /// Checks whether the table is missing. A failed check does not prevent the write.
     mutating func checkBeforeWriting(to name: String) throws(Failure) -> MissingTable? {
         do {
             return try MissingTable(name, at: router, deadline: checkDeadline)
@@ -263,16 +249,14 @@ private struct RecordConnection {
         }
     }
 
-    /// Short, since the checks only add advice.
+    /// The deadline for checking whether a table exists. It is short, since that only adds advice.
     private var checkDeadline: Deadline { Deadline(seconds: min(cluster.timeout, 2)) }
 }
 
-/// Prints records as they come: a page may be followed by many more.
+/// Prints records as they arrive, so that a long listing needs little memory.
 private struct RecordPrinter {
     let isJSON: Bool
     private(set) var count = 0
-
-    init(isJSON: Bool) { self.isJSON = isJSON }
 
     mutating func add(_ record: JSONValue) {
         if isJSON {

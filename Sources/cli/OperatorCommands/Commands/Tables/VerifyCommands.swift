@@ -64,20 +64,19 @@ enum VerifyCommands {
             (cursor, count) = (next, total)
         } while cursor != "0"
         let json: JSONValue = ["elements": .integer(count)]
-        invocation.output.print(
+        return invocation.output.print(
             json, line: "copied \(Quantity.of(Int(count), "element")) of \(names[0]) to \(names[1])"
         )
-        return .ok
     }
 }
 
 extension OperationView {
-    /// It did all its work, and failed only because of what it found. The table of such a restore is there.
-    var hasFoundDefects: Bool { step == "failed" && findings != nil }
+    /// Whether the operation completed its work, and failed only because it found damaged data.
+    var hasFoundDefects: Bool { knownStep == .failed && findings != nil }
 }
 
 enum DataFindingsReport {
-    /// Each defect, and what to do about it.
+    /// Formats each defect with its remedy.
     static func lines(_ findings: DataFindingsView) -> [String] {
         var lines: [String] = []
         for shard in findings.divergentShards {

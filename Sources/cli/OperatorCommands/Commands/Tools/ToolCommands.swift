@@ -38,38 +38,34 @@ enum ToolCommands {
         if invocation.has("all") {
             json["daemons"] = .array(
                 daemons.map {
-                    ["name": .string($0.name), "version": $0.version.map { .string($0) } ?? .null]
+                    ["name": .string($0.name), "version": .text($0.version)]
                 })
         }
-        if invocation.wantsJSON {
-            Terminal.data(JSONValue.object(json).encoded(pretty: true))
-            return .ok
+        return invocation.output.print(JSONValue.object(json)) { palette in
+            let table = palette.table(daemons, ["DAEMON", "VERSION"]) {
+                [$0.name, $0.version ?? "no answer"]
+            }
+            return ["kvctl \(BuildInfo.text)"] + (daemons.isEmpty ? [] : [""] + table)
         }
-        Terminal.data("kvctl \(BuildInfo.text)")
-        guard !daemons.isEmpty else { return .ok }
-        var table = TextTable([.text("DAEMON"), .text("VERSION")])
-        for daemon in daemons { table.add([daemon.name, daemon.version ?? "no answer"]) }
-        Terminal.data("\n" + table.lines(Palette(invocation)).joined(separator: "\n"))
-        return .ok
     }
 
-    /// What each daemon of the cluster says of itself; nil for one that does not answer.
+    /// Asks each daemon for its version, which is nil if the daemon does not respond.
     private static func daemonVersions(
         _ invocation: Invocation
     ) throws(Failure) -> [(name: String, version: String?)] {
         let cluster = try Cluster(invocation)
         let status = try cluster.call(API.Status()).body
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
-        return inParallel(Cluster.daemons(in: status), atOnce: 16) { place in
+        return inParallel(Cluster.daemons(in: status), atOnce: 16) { daemon in
             let page = try? AdminPage.get(
-                "/", from: place.admin, identity: identity,
+                "/", from: daemon.admin, identity: identity,
                 deadline: Deadline(seconds: min(timeout, 2)))
             // `kvnode 0.1.0 (revision)`
             guard let page, page.status == 200,
                 let line = page.body.split(separator: "\n").first,
                 let space = line.firstIndex(of: " ")
-            else { return (place.name, nil) }
-            return (place.name, String(line[line.index(after: space)...]))
+            else { return (daemon.name, nil) }
+            return (daemon.name, String(line[line.index(after: space)...]))
         }
     }
 }

@@ -1,4 +1,4 @@
-// What the name of a file says of it.
+// Derives the format and compression of a file from its name.
 
 import Compression
 import RecordFiles
@@ -16,9 +16,9 @@ struct FileKind {
         }
     }
 
-    /// Nil when the name does not tell.
+    /// The format that the file extension implies, if any.
     let format: RecordFormat?
-    /// Nil: none.
+    /// The compression that the file extension implies, if any.
     let packing: Packing?
 
     /// For example, `stocks.csv.gz` means CSV and gzip.

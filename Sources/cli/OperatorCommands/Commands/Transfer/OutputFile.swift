@@ -1,35 +1,33 @@
-// Where an export goes: standard output, or a file that has its name only when it is whole.
+// The output of an export. A regular file gets its final name only once it is complete.
 
 import Compression
 import Glibc
 import KVBase
 
 final class OutputFile {
-    /// Where the file grows.
+    /// Returns the temporary path to which an export is written until it is complete.
     static func partial(of target: String) -> String { target + ".partial" }
 
-    /// The file that is to be replaced or made: of a link what it leads to. Nil for a pipe or device, which is
-    /// written where it stands.
+    /// Returns the regular file to create or replace, following links. Nil for a pipe or device.
     static func target(of path: String) -> String? {
         var status = stat()
         guard stat(path, &status) == 0 else { return path }
-        guard status.st_mode & S_IFMT == S_IFREG, let real = realpath(path, nil) else { return nil }
-        defer { free(real) }
-        return String(cString: real)
+        return status.st_mode & S_IFMT == S_IFREG ? LocalFiles.realPath(path) : nil
     }
 
-    /// Bytes in the file, those of an earlier run included.
+    /// The size of the output so far, including what an earlier run wrote.
     private(set) var bytes: Int
 
     private let name: String
-    /// Nil for what is written where it stands.
+    /// The final path, or nil for a pipe or device, which is written directly.
     private let target: String?
     private let descriptor: Int32
     private let packer: (any Packer)?
-    /// Something is missing in it, or it has more than `bytes`.
+    /// Whether a write has failed, so that the file's size may differ from `bytes`.
     private var hasFailed = false
 
-    /// Nil for `path`: standard output. `kept`: so many bytes of an earlier run stay.
+    /// Opens `path`, or standard output for nil, and keeps the first `kept` bytes of an earlier
+    /// run.
     init(_ path: String?, packer: (any Packer)?, keeping kept: Int) throws(Failure) {
         self.packer = packer
         bytes = kept
@@ -62,7 +60,7 @@ final class OutputFile {
         guard ftruncate(descriptor, off_t(kept)) == 0, lseek(descriptor, 0, SEEK_END) >= 0 else {
             throw failure(partial)
         }
-        // Who may not read the old file may not read the new one.
+        // The new file gets the permissions of the one that it replaces.
         var old = stat()
         if stat(target, &old) == 0 { fchmod(descriptor, old.st_mode & 0o7777) }
         return descriptor
@@ -70,25 +68,25 @@ final class OutputFile {
 
     deinit { if descriptor > 1 { close(descriptor) } }
 
-    /// Returns false if the reader has closed the pipe.
+    /// Compresses and writes `plain`. Returns false if the reader has closed the pipe.
     func write(_ plain: Bytes) throws(Failure) -> Bool {
         guard let packer else { return try put(plain) }
         var packed: Bytes = []
-        try Self.packing { () throws(DatabaseError) in try packer.pack(plain, into: &packed) }
+        try Self.packing(packer.pack(plain, into: &packed))
         return try put(packed)
     }
 
-    /// Has everything on the disk, so that another run can go on from `bytes`.
-    func settle() throws(Failure) {
+    /// Flushes everything to disk, so that another run can resume from `bytes`.
+    func sync() throws(Failure) {
         guard !hasFailed else { throw Failure(.failure, "\(name) is incomplete") }
         try endPacking()
         guard target != nil else { return }
         guard fdatasync(descriptor) == 0 else { throw Self.failure(name) }
     }
 
-    /// Ends the file, and gives it its name.
+    /// Flushes the file and renames it to its final path.
     func finish() throws(Failure) {
-        try settle()
+        try sync()
         guard let target else { return }
         guard rename(Self.partial(of: target), target) == 0 else { throw Self.failure(target) }
         let parent = target.lastIndex(of: "/").map { String(target[...$0]) } ?? "."
@@ -98,7 +96,7 @@ final class OutputFile {
         close(directory)
     }
 
-    /// Removes what there is of a file that will not be whole.
+    /// Deletes the temporary file of an export that cannot be completed.
     func discard() {
         if let target { unlink(Self.partial(of: target)) }
     }
@@ -106,11 +104,13 @@ final class OutputFile {
     private func endPacking() throws(Failure) {
         guard let packer else { return }
         var packed: Bytes = []
-        try Self.packing { () throws(DatabaseError) in try packer.end(into: &packed) }
+        try Self.packing(packer.end(into: &packed))
         _ = try put(packed)
     }
 
-    private static func packing(_ body: () throws(DatabaseError) -> Void) throws(Failure) {
+    private static func packing(_ body: @autoclosure () throws(DatabaseError) -> Void)
+        throws(Failure)
+    {
         do throws(DatabaseError) { try body() } catch { throw Failure(.failure, error.message) }
     }
 
@@ -135,6 +135,6 @@ final class OutputFile {
     }
 
     private static func failure(_ name: String) -> Failure {
-        Failure(.failure, "cannot write \(name): \(String(cString: strerror(errno)))")
+        .system("cannot write \(name)")
     }
 }

@@ -64,19 +64,18 @@ final class RouterSession {
             }
             // A router retries for about as long as its clients wait. Earlier commands must not take effect after
             // the next ones.
-            let isOnItsWay = router != nil && failure.code != .unhealthy
-            let pause = isOnItsWay ? Int(min(cluster.timeout, 60) * 1_000) : Self.pauseMilliseconds
+            let mayBeInFlight = router != nil && failure.code != .unhealthy
+            let pause =
+                mayBeInFlight ? Int(min(cluster.timeout, 60) * 1_000) : Self.pauseMilliseconds
             // The connection may have unread replies.
             router = nil
             let now = Deadline.now()
             let since = failingSince ?? now
             failingSince = since
-            guard [.unreachable, .unhealthy, .timeout].contains(failure.code),
+            guard failure.isTransient,
                 Double(now - since) / 1e9 < Self.retrySecondsMax
             else { throw failure }
-            if signals.waitForStop(milliseconds: pause) {
-                throw Failure(.interrupted, "interrupted while retrying: \(failure.message)")
-            }
+            try signals.check(after: pause, "interrupted while retrying: \(failure.message)")
         }
     }
 
@@ -124,9 +123,7 @@ final class RouterSession {
     private func waitForQuota(_ refusal: ClientError) throws(Failure) {
         if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
         hasReportedQuota = true
-        if signals.waitForStop(milliseconds: Self.pauseMilliseconds) {
-            throw Failure(.interrupted, "interrupted while throttled by a quota")
-        }
+        try signals.check(after: Self.pauseMilliseconds, "interrupted while throttled by a quota")
     }
 }
 

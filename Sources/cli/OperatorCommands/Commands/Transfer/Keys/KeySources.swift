@@ -14,7 +14,7 @@ enum KeyItem {
     case foreign(key: Bytes, type: String)
     /// The stream whose entries follow has consumer groups, which they do not include.
     case consumerGroups(key: Bytes)
-    /// The key of the previous entry, which promised more, is left out after all. Only in a dry run.
+    /// The partly emitted key is left out after all. This occurs only in a dry run.
     case withdrawn
 }
 
@@ -34,7 +34,7 @@ final class FileKeys: KeySource {
         self.pattern = pattern
     }
 
-    /// A pipe can be read only once.
+    /// Whether the input is a pipe, which can be read only once.
     var isPipe: Bool { file.size == nil }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
@@ -48,7 +48,7 @@ final class FileKeys: KeySource {
             }
         }
         while let piece = try file.read() {
-            if signals.waitForStop(milliseconds: 0) { throw Failure(.interrupted, "stopped") }
+            try signals.check()
             sum = SeededRandom.mix(sum &+ piece.withUnsafeBytes { stableHash($0) })
             reader.append(piece)
             try drain()
@@ -68,7 +68,7 @@ final class BackedUpKeys: KeySource {
     private let database: DatabaseID
     private let at: String
     /// The recovery point as a sequencer, or the name of a flush or drop. The first read fixes it, since `at` may be relative.
-    private(set) var moment: String?
+    private(set) var recoveryPoint: String?
 
     init(matching pattern: String, in database: DatabaseID, at: String, _ cluster: Cluster) {
         self.database = database
@@ -78,23 +78,23 @@ final class BackedUpKeys: KeySource {
     }
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
-        var request = API.OpenKeyRead(pattern: pattern, at: moment ?? at)
+        var request = API.OpenKeyRead(pattern: pattern, at: recoveryPoint ?? at)
         request.streamCounters = true
         if database != .zero { request.database = Int(database.number) }
         let opened = try cluster.call(request).body
-        var isFirstRead = moment == nil
+        var isFirstRead = recoveryPoint == nil
         if opened.isRestricted, isFirstRead {
             Terminal.say(KeyTransfer.restrictionNote)
         }
-        moment = opened.moment
+        recoveryPoint = opened.moment
         var reader = KeyFileReader()
         var pauseMilliseconds = 0
         let signals = SignalWatch()
         while !signals.waitForStop(milliseconds: pauseMilliseconds) {
             let page = try cluster.call(API.NextKeyPage()).body
-            if let deletion = page.deletion, deletion != moment {
+            if let deletion = page.deletion, deletion != recoveryPoint {
                 Terminal.say("recovery point: \(DataBackupReport.describe(deletion))")
-                moment = deletion
+                recoveryPoint = deletion
             }
             if let deletion = page.deletion, exchange(&isFirstRead, with: false) {
                 EarlierFlush.warn(of: database.tableName, before: deletion, cluster)

@@ -6,7 +6,7 @@ import Quantities
 import RecordFiles
 import ShardCore
 
-/// Each pass returns the lines that report it.
+/// Checks, copies and verifies one Redis database. Each pass returns the lines of its report.
 final class DatabaseImport {
     /// The counts of the dry run, and later those of the writes.
     private(set) var counts = KeyLoader.Counts()
@@ -74,7 +74,8 @@ final class DatabaseImport {
             + verifier.mismatches.lines("mismatch")
     }
 
-    /// Where the passes disagree with each other, or with the source's own `count`. Call it after `verify`.
+    /// Reports keys that disappeared between passes, or that only the source's own `count`
+    /// includes. Call it after `verify`.
     func discrepancies(with count: SourceStatus.KeyCount?) throws(Failure) -> [String] {
         let time = max((try? source.time()) ?? 0, try target.time()) + KeyVerifier.expiryMargin
         let vanished = keys.census.vanishedCount(at: time)
@@ -93,19 +94,20 @@ final class DatabaseImport {
     }
 
     var json: JSONValue {
-        func integer(_ value: Int) -> JSONValue { .integer(Int64(value)) }
         let survey = keys.survey
         var json = KeyTransfer.json(counts)
-        json["source"] = integer(number)
-        json["target"] = integer(Int(target.database.number))
+        json["source"] = .count(number)
+        json["target"] = .count(Int(target.database.number))
         json["types"] = .object(
             Dictionary(
-                uniqueKeysWithValues: survey.types.map { ($0.key.rawValue, integer($0.value)) }))
-        json["bytes"] = integer(survey.bytes)
-        json["skipped"] = integer(keys.skipped.count)
+                uniqueKeysWithValues: survey.types.map {
+                    ($0.key.rawValue, JSONValue.count($0.value))
+                }))
+        json["bytes"] = .count(survey.bytes)
+        json["skipped"] = .count(keys.skipped.count)
         json["obstacles"] = survey.obstacles.json
         json["warnings"] = survey.warnings.json
-        json["verified"] = verifier.map { integer($0.verified) }
+        json["verified"] = verifier.map { .count($0.verified) }
         json["mismatches"] = verifier?.mismatches.json
         return .object(json)
     }

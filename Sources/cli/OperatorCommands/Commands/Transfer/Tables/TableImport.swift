@@ -1,4 +1,4 @@
-// `kvctl table import`: the records of a file, many at a time, to a table.
+// `kvctl table import`: writes the records of a file to a table, in batches.
 
 import AdminAPI
 import FoundationEssentials
@@ -8,10 +8,10 @@ import Quantities
 import RESP
 import RecordFiles
 
-/// The records of a file, one after the other.
+/// Reads the records of an input file in order.
 private struct RecordSource {
     let file: InputFile
-    /// What was read.
+    /// The position after the records read so far.
     private(set) var mark = ReadCheckpoint()
     private var keys = RepeatedKeys()
 
@@ -46,7 +46,7 @@ private struct RecordSource {
         }
     }
 
-    /// What there is to say about what was read.
+    /// The warnings about the records read so far.
     var notes: [String] {
         guard keys.found.count > 0 else { return reader.notes.sentences }
         return reader.notes.sentences + [
@@ -63,13 +63,13 @@ private struct RecordSource {
 }
 
 extension FileRecord {
-    /// Writing such a record would only delete the live record with its key.
+    /// Whether the TTL has passed. Writing such a record would only delete the live one.
     fileprivate var hasExpired: Bool {
         deadline.map { Double($0) <= Date().timeIntervalSince1970 * 1_000 } ?? false
     }
 }
 
-/// Records on their way to the table.
+/// The encoded commands that write a batch of records in one pipeline.
 private struct WriteBatch {
     /// A router accepts this many pending commands from one client, or a few of the largest records.
     static let recordsMax = 512
@@ -80,7 +80,7 @@ private struct WriteBatch {
     private(set) var lines: [Int] = []
     /// The offset of each record in `commands`.
     private(set) var offsets: [Int] = []
-    /// What was read behind the last one.
+    /// The position in the file after the batch's last record.
     var end = ReadCheckpoint()
 
     /// Lines of the records that are skipped because they have expired.
@@ -104,24 +104,22 @@ private struct WriteBatch {
 }
 
 struct TableImport {
-    /// The time between two checkpoints, in nanoseconds.
-    private static let checkpointInterval: UInt64 = 1_000_000_000
     /// The number of records that a dry run prints.
     private static let recordsShown = 5
 
     private let invocation: Invocation
     private let connection: TableConnection
     private var source: RecordSource
-    /// Nil if no checkpoint can be stored.
+    /// The checkpoint file, or nil if none can be stored.
     private var checkpointFile: CheckpointFile<ImportCheckpoint>?
     private let cluster: String
-    /// What is in the table, as far as the replies tell.
+    /// The position up to which the router has acknowledged all records.
     private var written = ReadCheckpoint()
     /// Records that this run skipped, or would skip, because they have expired.
     private var expired = Tally()
-    /// The same for earlier runs.
+    /// The number of expired records that earlier runs skipped.
     private var expiredBefore = 0
-    private var savedAt = Deadline.now()
+    private var checkpointTimer = IntervalTimer(.seconds(1))
 
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
@@ -130,7 +128,7 @@ struct TableImport {
         source = RecordSource(try InputFile(path), options)
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         // Without a controller the cluster ID is empty, and matches only checkpoints written that way.
-        cluster = (try? connection.cluster.call(API.Status()))?.cluster ?? ""
+        cluster = connection.clusterID()
         let besideFile = path == "-" || source.file.size == nil ? nil : path + ".import"
         checkpointFile = (invocation.string("checkpoint") ?? besideFile).map {
             CheckpointFile(path: $0)
@@ -138,7 +136,7 @@ struct TableImport {
     }
 
     mutating func run() throws(Failure) -> ExitCode {
-        let earlier = earlierMark()
+        let earlier = earlierCheckpoint()
         let isDryRun = invocation.has("dry-run")
         // A real run finds out with its first write.
         if isDryRun { try connection.checkWritePermission() }
@@ -163,15 +161,16 @@ struct TableImport {
         if validated == nil { report(source.notes) }
         report(expiryNotes)
         let count = written.records - earlier.records - expired.count
-        let json: JSONValue = [
-            "records": .integer(Int64(count)),
-            "before": .integer(Int64(earlier.records - expiredBefore)),
-            "expired": .integer(Int64(expired.count)),
-            "notes": .array((source.notes + expiryNotes).map { .string($0) }),
+        return invocation.output.print(
+            JSONValue.object(summary(records: count, earlier)),
+            line: "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
+    }
+
+    private func summary(records: Int, _ earlier: ReadCheckpoint) -> [String: JSONValue] {
+        [
+            "records": .count(records), "before": .count(earlier.records - expiredBefore),
+            "expired": .count(expired.count), "notes": .texts(source.notes + expiryNotes),
         ]
-        invocation.output.print(
-            json, line: "\(Quantity.grouped(count)) record\(count == 1 ? "" : "s") written")
-        return .ok
     }
 
     private var expiryNotes: [String] {
@@ -185,10 +184,10 @@ struct TableImport {
         for sentence in sentences { Terminal.say(sentence) }
     }
 
-    // MARK: Before
+    // MARK: Validation
 
-    /// What an earlier run has written of this file to this table.
-    private mutating func earlierMark() -> ReadCheckpoint {
+    /// Returns the position that an earlier import of this file into this table has reached.
+    private mutating func earlierCheckpoint() -> ReadCheckpoint {
         guard !invocation.has("restart"), let found = checkpointFile?.read(),
             found.cluster == cluster,
             found.table == connection.number
@@ -200,7 +199,7 @@ struct TableImport {
         return found.mark
     }
 
-    /// Reads all of the file, so that nothing is written of one with a fault.
+    /// Reads the whole file first, so that nothing is written if it has an error.
     private mutating func validate(isDryRun: Bool, _ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("reads")
         var bytes = 0
@@ -229,27 +228,20 @@ struct TableImport {
         guard isDryRun else { return }
         let count = source.mark.records
         let pending = count - earlier.records - expired.count
-        guard !invocation.wantsJSON else {
-            let json: JSONValue = [
-                "records": .integer(Int64(pending)),
-                "before": .integer(Int64(earlier.records - expiredBefore)),
-                "bytes": .integer(Int64(bytes)),
-                "expired": .integer(Int64(expired.count)),
-                "notes": .array((source.notes + expiryNotes).map { .string($0) }),
-                "first": .array(shown.map { .string(PrintedKey.escaped($0.key)) }),
-            ]
-            return Terminal.data(json.encoded(pretty: true))
-        }
-        Terminal.data(
-            "would write \(Quantity.grouped(pending)) of "
-                + "\(Quantity.grouped(count)) records with \(Quantity.bytes(bytes)) in all")
-        for record in shown {
-            let value = PrintedKey.escaped(Bytes(record.value.prefix(60)))
-            Terminal.data("\(PrintedKey.escaped(record.key))\t\(value)")
+        var json = summary(records: pending, earlier)
+        json["bytes"] = .count(bytes)
+        json["first"] = .texts(shown.map { PrintedKey.escaped($0.key) })
+        invocation.output.print(JSONValue.object(json)) { _ in
+            let total = "\(Quantity.grouped(count)) records with \(Quantity.bytes(bytes)) in all"
+            return ["would write \(Quantity.grouped(pending)) of \(total)"]
+                + shown.map { record in
+                    let value = PrintedKey.escaped(Bytes(record.value.prefix(60)))
+                    return "\(PrintedKey.escaped(record.key))\t\(value)"
+                }
         }
     }
 
-    /// Throws if the table cannot store the record.
+    /// Returns the next record. Throws if the table cannot store it.
     private mutating func nextRecord() throws(Failure) -> FileRecord? {
         guard let record = try source.next() else { return nil }
         guard record.deadline == nil || connection.hasLeader else {
@@ -301,11 +293,7 @@ struct TableImport {
             let following = try write(batch)
             written = batch.end
             for line in batch.expiredLines { expired.add(line) }
-            let now = Deadline.now()
-            if now - savedAt >= Self.checkpointInterval {
-                savedAt = now
-                saveCheckpoint()
-            }
+            if checkpointTimer.isDue() { saveCheckpoint() }
             try progress.show(
                 records: written.records - before, bytes: source.file.bytesRead, part: part)
             batch = try following.get()
@@ -321,9 +309,9 @@ struct TableImport {
         return batch
     }
 
-    /// Has a batch written, and reads the one behind it meanwhile. After an error that passes by itself all of it is
-    /// sent again, in order: so of records with the same key the last one stays, wherever they are. After a
-    /// refusal by a quota it resumes at the first refused record, because the batch may exceed the quota.
+    /// Writes a batch, and meanwhile reads and returns the next one. After a transient error the
+    /// whole batch is sent again in order, so the last record with a key still wins. After a quota
+    /// refusal it resumes at the first refused record, because the batch may exceed the quota.
     private mutating func write(_ batch: WriteBatch) throws(Failure) -> Result<WriteBatch, Failure>
     {
         guard !batch.lines.isEmpty else {
@@ -347,7 +335,7 @@ struct TableImport {
                 } catch {
                     guard case .answered(let code) = error.kind else { throw error }
                     if problem == nil, error.isOverQuota { (problem, first) = (error, index) }
-                    // To write it once more changes nothing.
+                    // The write is idempotent, so an unknown outcome is retried.
                     let kind = code == .unknownOutcome ? .answered(.unavailable) : error.kind
                     problem = problem ?? ClientError(kind, "line \(line): \(error.message)")
                 }
@@ -360,7 +348,7 @@ struct TableImport {
         return following
     }
 
-    // MARK: Notes
+    // MARK: Checkpoints
 
     private mutating func saveCheckpoint() {
         guard let file = checkpointFile, written.records > 0 else { return }
