@@ -1,9 +1,10 @@
-// Groups that date their records later than it is, since a clock was ahead or was set back.
+// Finds writes whose sequencers lie in the future, because a clock was ahead or was set back.
 
 import KVBase
 
 extension Archive {
-    /// A table's changes that were written since `since`, but are dated ahead, up to `last`.
+    /// Changes of a table that were written after `since`, but whose sequencers lie in the future,
+    /// up to `last`.
     public struct Ahead: Hashable, Sendable {
         public var since: Sequencer
         public var last: Sequencer
@@ -15,7 +16,7 @@ extension Archive {
         of clock: UInt64, _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer
     ) -> Ahead? {
         var found: Ahead?
-        /// For each group that is ahead, its last watermark from before that.
+        /// For each group, its last watermark that is not in the future.
         var marks: [GroupID: Sequencer]?
         for set in sets {
             let late = set.parts.filter {

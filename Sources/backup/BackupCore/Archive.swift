@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// A table with the time for which it had its name.
+/// A table, and the period during which it had its name.
 public struct TableEntry: Hashable, Sendable {
     public var table: Table
     public var since: Sequencer
@@ -20,7 +20,7 @@ public struct TableEntry: Hashable, Sendable {
 /// A recovery point that is exempt from retention.
 public struct PinnedRecoveryPoint: Hashable, Sendable {
     public var recoveryPoint: Sequencer
-    /// The operator's reason for keeping it.
+    /// The operator's reason for pinning the recovery point.
     public var note: String
 
     public init(recoveryPoint: Sequencer, note: String) {
@@ -36,9 +36,10 @@ public struct Archive: Hashable, Sendable {
     public var kept: [PinnedRecoveryPoint] = []
     /// The name of the newest catalogue that this archive includes. It is not stored.
     public var catalogue = ""
-    /// Names of objects that are known and cannot be used: missing, or damaged.
+    /// The names of known objects that are missing or damaged.
     public var unusable: Set<String> = []
-    /// The unusable objects that are in an archive storage class. Not stored.
+    /// The unusable objects that are offline in an archive storage class, such as Glacier. This set
+    /// is not stored.
     public var archived: Set<String> = []
 
     public init() {}
@@ -46,7 +47,7 @@ public struct Archive: Hashable, Sendable {
     /// Whether the object can be read, as far as is known.
     public func isUsable(_ name: String) -> Bool { !name.isEmpty && !unusable.contains(name) }
 
-    /// Names of objects that it describes, without those that were deleted.
+    /// The names of the objects that the archive describes, without those that were deleted.
     public var names: Set<String> {
         var names = Set(pages.map(\.name))
         for set in sets {

@@ -11,7 +11,7 @@ extension Archive {
             pages.reduce(.zero) { max($0, $1.header.floor) })
     }
 
-    /// No table can be restored to an earlier time than this. Nil if nothing is stored yet.
+    /// The earliest time to which any table could be restored. Nil if nothing is stored yet.
     public var oldest: Sequencer? {
         (pages.map(\.header.floor) + sets.flatMap(\.runs).flatMap(\.events).map(\.sequencer)).min()
     }
@@ -27,14 +27,14 @@ extension Archive {
         return objects
     }
 
-    /// How many objects there are, and their bytes.
+    /// The number and total size of the backup's objects.
     public var size: (objects: Int, bytes: UInt64) {
         let objects = objects
         return (objects.count, objects.values.reduce(0, +))
     }
 
-    /// Returns a group whose log here ends before the entry that its uploader reported in `stored`.
-    /// Nil if there is none, or if an unreadable object may hold the rest.
+    /// Returns a group whose backed-up log ends before the entry that its uploader reported in
+    /// `stored`. Nil if there is none, or if an unreadable object may hold the rest.
     public func groupBehind(_ stored: [GroupID: LogIndex]) -> GroupID? {
         guard strangers.isEmpty else { return nil }
         var ends: [GroupID: LogIndex] = [:]
@@ -46,7 +46,7 @@ extension Archive {
 }
 
 extension Coverage {
-    /// A key range whose chain of changes ends.
+    /// A key range whose backed-up changes stop at some time.
     public struct End: Hashable, Sendable {
         public var range: KeyRange
         /// The newest restorable time, or zero if there is none.
@@ -56,7 +56,8 @@ extension Coverage {
         public var isCut: Bool
     }
 
-    /// Returns the ranges of a table whose chain ends before `recoveryPoint` or at a hole, in order.
+    /// Returns the ranges of a table whose backed-up changes stop before `recoveryPoint` or at a
+    /// hole, in key order.
     public func ends(
         of table: TableID, in range: KeyRange = .all, before recoveryPoint: Sequencer
     ) -> [End] {

@@ -5,11 +5,12 @@ import QuorumCore
 import ReplicationCore
 import ShardCore
 
-/// What the listing of a backup shows beyond the descriptions in an `Archive`.
+/// What the listing of a backup's objects shows beyond the descriptions in an `Archive`.
 public struct ListingFacts: Sendable {
     /// Data objects with unknown contents, and when each was written, in nanoseconds since 1970.
     public var unreadable: [(name: String, written: UInt64)] = []
-    /// When the newest data object was written. Sequencers can be ahead of the clock.
+    /// When the newest data object was written. This is kept apart from sequencers, which can be
+    /// ahead of the clock.
     public var newestWrite = UInt64.max
     /// Why table names may be outdated: the newest catalog is unreadable, or there is none.
     public var catalogProblem: String?
@@ -17,17 +18,19 @@ public struct ListingFacts: Sendable {
     public init() {}
 }
 
-/// Every chain stops somewhere. It is *broken* if the backup shows that it once went further.
+/// Decides whether a key's chain of backed-up changes is *broken*, because the backup shows that it
+/// once went further, or merely ends.
 ///
 /// Nodes upload independently, so after a crash the chains end at slightly different times. The
 /// tolerances below, in nanoseconds, keep that from counting as a break.
 struct BreakEvidence {
     private static let clockSkewMax: UInt64 = 5_000_000_000
-    /// From a shard's activation in its new group to the upload of its fence by the old one.
+    /// The longest time from a shard's activation in its new group until the old group uploads its
+    /// fence.
     private static let fenceDelayMax: UInt64 = 10_000_000_000
-    /// The longest upload interval, and retries.
+    /// The longest delay of an upload, including its interval and retries.
     private static let uploadDelayMax: UInt64 = 60_000_000_000
-    /// Even an idle group logs a watermark every minute.
+    /// The longest normal pause in a group's log. Even an idle group logs a watermark every minute.
     private static let silenceMax: UInt64 = 180_000_000_000
 
     private let coverage: Coverage
@@ -58,7 +61,8 @@ struct BreakEvidence {
         }
     }
 
-    /// The break at which a chain stops, with its most precise cause; nil if the chain just ends.
+    /// If the chain is broken at `stop`, returns the gap with its most precise cause; nil if the
+    /// chain just ends.
     func breakAt(_ stop: CoverageGap) -> CoverageGap? {
         let stop = attributed(stop)
         let known = stop.known ?? .zero
@@ -81,7 +85,8 @@ struct BreakEvidence {
         return found
     }
 
-    /// Names the unusable objects that may hold what a chain lacks, if there are any.
+    /// Returns `stop` with unusable objects as its reason, if any of them may hold the missing
+    /// changes.
     func attributed(_ stop: CoverageGap, until recoveryPoint: Sequencer = .highest) -> CoverageGap {
         guard !stop.isDrop else { return stop }
         let known = stop.known ?? .zero
@@ -110,8 +115,8 @@ struct BreakEvidence {
         (parts[table] ?? []).filter { $0.last > recoveryPoint }
     }
 
-    /// A time after which no more of a table's changes are missing; nil if none is known.
-    /// `later`: its changes since the first break.
+    /// Returns a time after which no more of a table's changes are missing; nil if none is known.
+    /// `later` holds the table's changes since the first break.
     func resumption(after breaks: [CoverageGap], _ later: [ChangePart]) -> Sequencer? {
         let lost = later.filter { !coverage.archive.isUsable($0.name) }
         let names = Set(lost.map(\.name))
@@ -145,8 +150,8 @@ struct BreakEvidence {
 
     // MARK: Quorum tables
 
-    /// The breaks in replicas' streams that matter to a virtual range which is restored at `point`.
-    /// Most do not: the other replicas have the same writes.
+    /// Returns the breaks in the backups of a quorum table's replicas that lose writes when `keys`
+    /// are restored at `point`. Most breaks do not, since the other replicas have the same writes.
     func breaks(in keys: KeyRange, _ copies: StoredCopies, at point: Sequencer) -> [CoverageGap] {
         guard let ownership = copies.ownership else { return [] }
         var breaks: [CoverageGap] = []
@@ -174,7 +179,8 @@ struct BreakEvidence {
         return losesWrites ? breaks : []
     }
 
-    /// Unusable objects that keep the streams of a virtual range from reaching `recoveryPoint`.
+    /// Returns the unusable objects that keep the replicas' backups of a virtual range from
+    /// reaching `recoveryPoint`.
     func objectsAtFault(in keys: KeyRange, at recoveryPoint: Sequencer) -> [String] {
         coverage.ownerships.streams(of: keys.start)
             .flatMap { coverage.survey($0.stream, keys, at: recoveryPoint).gaps }

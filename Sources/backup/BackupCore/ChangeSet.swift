@@ -1,14 +1,15 @@
-// Changes that were stored together: by a node, or folded from such.
+// The description of changes that a node uploaded together, or that a compaction merged.
 
 import KVBase
 
-/// All changes of its runs, in parts. A key outside the ranges of its table's parts did not change.
+/// All record changes of some ranges of group logs (`runs`), divided into parts. A key outside the
+/// ranges of its table's parts did not change.
 ///
 /// A set exists only once its description is stored. Parts without one are ignored.
 public struct ChangeSet: Hashable, Sendable {
     /// The name of the object that holds this description.
     public var name: String
-    /// 0 for a set that a node uploaded, and one more with each compaction.
+    /// The compaction level: 0 for a set that a node uploaded, and one more with each compaction.
     public var level: UInt8
     public var runs: [GroupRun]
     /// The parts, sorted by table and range. A compacted set keeps the names of parts that had
@@ -27,13 +28,14 @@ public struct ChangeSet: Hashable, Sendable {
         self.replaced = replaced
     }
 
-    /// No change in the set has a higher sequencer.
+    /// An upper bound on the sequencers of the set's changes.
     var last: Sequencer { runs.reduce(.zero) { max($0, $1.mark) } }
 }
 
-/// Changes of one table, in order of key, then sequencer.
+/// Describes the stored changes of one table in a change set, which are sorted by key and then
+/// sequencer.
 public struct ChangePart: Hashable, Sendable {
-    /// Stands in for the name of an object that was deleted because its changes had expired.
+    /// The placeholder for the name of an object that retention has deleted.
     static let gone = ""
 
     /// The object that holds the changes. A node's object contains those of all tables.
@@ -79,7 +81,7 @@ public struct ChangePart: Hashable, Sendable {
 extension RecordChange {
     /// Sorts changes by table, key and sequencer, and keeps one for each version.
     public static func ordered(_ changes: [RecordChange]) -> [RecordChange] {
-        // Sorting is stable, so the last of a step stays the last.
+        // Sorting is stable, so of several changes with one sequencer the last one is kept.
         let sorted = changes.sorted { $0.precedes($1) }
         var versions: [RecordChange] = []
         versions.reserveCapacity(sorted.count)
@@ -93,7 +95,7 @@ extension RecordChange {
         return versions
     }
 
-    /// By table, key and sequencer.
+    /// Whether this change sorts before `other` by table, key and sequencer.
     public func precedes(_ other: RecordChange) -> Bool {
         if table != other.table { return table < other.table }
         let order = compareBytes(key, other.key)

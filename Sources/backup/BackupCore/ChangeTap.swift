@@ -17,13 +17,15 @@ public struct ChangeTap: Sendable {
         public var nodeBytes: Int
         /// The limit on spooled bytes that wait for upload. 0 turns spooling off.
         public var spoolBytes: UInt64
-        /// The uncompressed size limit of an object, which only a single larger piece exceeds.
+        /// The uncompressed size limit of an object. Only a single larger piece of changes may
+        /// exceed it.
         public var objectBytes = 16 << 20
         /// With this many bytes pending, an upload starts without waiting for the interval.
         public var eagerBytes = 4 << 20
         /// The time between the starts of two uploads, unless the controller sets a longer one.
         public var interval = Nanoseconds.seconds(1)
-        /// Older changes are spooled, because the log must be kept while they are only in memory.
+        /// Changes older than this are spooled to disk, because the Raft log cannot be truncated
+        /// while they are only in memory.
         public var memoryTime = Nanoseconds.seconds(60)
 
         private static let nodeBytesMax: UInt64 = 1 << 30
@@ -49,9 +51,9 @@ public struct ChangeTap: Sendable {
         public var byteCount: Int { parts.reduce(0) { $0 + $1.changes.byteCount } }
     }
 
-    /// An object on disk that waits until it is stored.
+    /// A backup object that is spooled on the local disk until it is uploaded.
     public struct SpooledObject: Sendable {
-        /// Increases from one object to the next.
+        /// The object's sequence number in the spool.
         public var number: UInt64
         public var bytes: UInt64
         public var runs: [GroupRun]
@@ -66,7 +68,8 @@ public struct ChangeTap: Sendable {
     private static let pieceBytes = 1 << 20
     private static let retryMax = Nanoseconds.seconds(30)
     private static let spoolRetry = Nanoseconds.seconds(10)
-    /// A node that lacks changes uploads nothing for this long, so that another can take over.
+    /// How long an assigned node that lacks earlier changes waits before it uploads, so that a node
+    /// that has them can take over.
     private static let lackPatience = Nanoseconds.seconds(5)
 
     public let bounds: Bounds
@@ -76,7 +79,8 @@ public struct ChangeTap: Sendable {
     private var spool: [UInt64: SpooledObject] = [:]
     private var longerInterval: Nanoseconds?
     private var isSending = false
-    /// Alternates between memory and spool, so that spooled objects do not starve under load.
+    /// Whether the next upload comes from the spool. Uploads alternate between memory and spool, so
+    /// that spooled objects do not starve under load.
     private var isSpoolsTurn = false
     private var lastSent = Instant.origin
     private var sendNotBefore = Instant.origin
@@ -102,13 +106,15 @@ public struct ChangeTap: Sendable {
         groups.set(held, for: group)
     }
 
-    /// As `begin`, for a running replica whose cluster has just reached the format version of backups.
+    /// Like `begin`, for a running replica whose cluster has just reached the first format version
+    /// with backups.
     public mutating func beginFirstCapture(_ group: GroupID, at position: LogPosition) {
         begin(group, at: position)
         groups.update(group) { $0.isFirstCapture = true }
     }
 
-    /// The last entry of the group whose changes are held or known to be stored; nil when nothing is known of it.
+    /// The group's last log entry whose changes are buffered or known to be uploaded; nil for an
+    /// unknown group.
     public func end(of group: GroupID) -> LogPosition? { groups[group]?.end }
 
     /// Forgets a removed replica. The changes that this node must upload for it are still uploaded.
@@ -139,11 +145,12 @@ public struct ChangeTap: Sendable {
 
     // MARK: Coming
 
-    /// Holds what a replica applied. `write` adds the changes, unless they are already known.
+    /// Buffers the changes of a `run` that a replica applied. `write` adds them, and is not called
+    /// if they are already buffered or uploaded.
     public mutating func hold(
         _ run: GroupRun, at now: Instant, _ write: (inout ChangeList) -> Void
     ) {
-        // One that is gone has come back as another replica.
+        // If the group's replica was removed, this is a new replica of it.
         if groups[run.group].map(\.isGone) ?? true {
             groups.set(beginning(of: run.group, from: run.before), for: run.group)
         }
@@ -153,12 +160,13 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Adopts the objects that an earlier process spooled. `takeNeedless` returns uploaded ones.
+    /// Adopts the objects that an earlier process spooled. `removeObsoleteObjects` returns those
+    /// that are already uploaded.
     public mutating func recover(_ objects: [SpooledObject], at now: Instant) {
         for object in objects { spool[object.number] = object }
         let runs = objects.flatMap { object in object.runs.map { (run: $0, object: object.number) }
         }
-        // Numbers go by names, and these by a clock.
+        // Sort by log position, since object numbers follow a clock.
         for (run, object) in runs.sorted(by: { $1.run.before.isBehind($0.run.before) }) {
             if groups[run.group] == nil {
                 groups.set(beginning(of: run.group, from: run.before), for: run.group)
@@ -219,7 +227,8 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Collects the pieces in memory that precede the spooled ones, up to the size of an object.
+    /// Builds an object from the first pieces of the `chosen` groups that are in memory, up to its
+    /// size limit.
     private mutating func load(_ chosen: [GroupID]) -> Shipment {
         var shipment = Shipment()
         var bytes = 0
@@ -267,8 +276,8 @@ public struct ChangeTap: Sendable {
 
     /// Returns what to spool now to keep memory and log within their bounds; call it until it
     /// returns nil. `stored` must be durable first, since the spool continues from there.
-    /// `isEnding` means that the process is exiting. `urgent` lists changes that are due whatever
-    /// their age.
+    /// `isEnding` means that the process is exiting. Changes before a group's index in `urgent` are
+    /// due whatever their age.
     public mutating func nextToSpool(
         at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
     ) -> Shipment? {
@@ -289,7 +298,7 @@ public struct ChangeTap: Sendable {
         let largest = groups.elements.map { (held: $0, bytes: $0.byteCount) }
             .sorted { ($1.bytes, $0.held.group) < ($0.bytes, $1.held.group) }
         for (held, bytes) in largest {
-            // An object has more than its bound when a single piece has.
+            // An object exceeds its size limit if a single piece does.
             let next = held.pieces.first { $0.spooled == nil }?.changes.byteCount ?? 0
             let hasSpace = room >= UInt64(max(next, bounds.objectBytes))
             if bytes > bounds.groupBytes || total > bounds.nodeBytes && bytes > 0 {
@@ -365,13 +374,14 @@ public struct ChangeTap: Sendable {
             .map { ($0.group, $0.stored) }
     }
 
-    /// Log entries after these positions are the only durable copy of their changes. Earlier ones
-    /// may be truncated once `stored` is durable.
+    /// For each group, the position after which the Raft log is the only durable copy of its
+    /// changes. Earlier entries may be truncated once `stored` is durable.
     public func neededLog(at now: Instant) -> [GroupID: LogPosition] {
         var needed: [GroupID: LogPosition] = [:]
         for held in groups.elements {
-            // What the disk has not taken by then is given up, not the log's bound. Changes count even if they are not
-            // known to join the stored ones, because a crash can lose that knowledge on all nodes.
+            // Changes that could not be spooled by then are given up, so that the log stays
+            // bounded. Changes count even if they are not known to follow the uploaded ones,
+            // because a crash can lose that knowledge on all nodes.
             let first = held.pieces.first {
                 $0.spooled == nil && now - $0.since < bounds.memoryTime * 2
             }
@@ -380,7 +390,8 @@ public struct ChangeTap: Sendable {
         return needed
     }
 
-    /// `problem` is why the last upload failed. Without an assignment, no upload would clear it.
+    /// Returns the backup status for a heartbeat. `problem` is why the last upload failed; it is
+    /// omitted without an assignment, since no upload would clear it.
     public func report(_ problem: String, at now: Instant) -> BackupReport {
         BackupReport(
             assignments: groups.elements.compactMap { held in

@@ -7,7 +7,8 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// The versions of one record at the last recovery point before a gap, and with every readable change.
+/// Two versions of one record: `earlier` at the last recovery point before a gap, and `later` with
+/// every readable change applied.
 public struct RecordVersions: Sendable {
     public var earlier: RecordChange?
     public var later: RecordChange?
@@ -23,7 +24,7 @@ public struct IncompleteCollection: Hashable, Sendable {
     public enum State: String, Sendable {
         /// The key has its value from before the gap.
         case outdated
-        /// The key is left out, because the backup has no whole version of it.
+        /// The key is left out, because the backup has no complete version of it.
         case missing
     }
 
@@ -32,15 +33,19 @@ public struct IncompleteCollection: Hashable, Sendable {
     public let state: State
 }
 
-/// Chooses between the versions of each record of one shard. It takes two passes, because a key and its pages are far
-/// apart: `examine` every record, call `decide`, and then `select` them. Memory grows by an ID per collection, and by a
-/// root per collection that was created, replaced, renamed or deleted after the gap began.
+/// Chooses between the earlier and later version of each record of one shard, so that a restore
+/// across a gap yields intact collections. It takes two passes, because a key and its pages are far
+/// apart: `examine` every record, call `decide`, and then `select` them. Memory grows by an ID per
+/// collection, and by a root per collection that was created, replaced, renamed or deleted after
+/// the gap began.
 public struct CollectionRollback: Sendable {
-    /// A later root whose key had another value before the gap.
+    /// The root record of a collection in the later state, whose key had another value or none
+    /// before the gap.
     private struct NewRoot {
         var key: Bytes
         var sequencer: Sequencer
-        /// The owner of the pages of that other value: 0 if it had none, and nil if the key did not exist.
+        /// The page owner ID of the key's value before the gap: 0 if that had no pages, and nil if
+        /// the key did not exist.
         var earlierOwner: UInt64?
     }
 
@@ -51,25 +56,29 @@ public struct CollectionRollback: Sendable {
     }
 
     private let prefixCount: Int
-    /// The routed keys of which changes may be missing.
+    /// The ranges of routed keys whose changes may be missing.
     private let gaps: [KeyRange]
 
-    /// By the owner of their pages: collections that have the same key in both states.
+    /// The page owner IDs of collections that have the same key before and after the gap.
     private var unmoved: Set<UInt64> = []
-    /// Collections whose root and pages lie outside the gaps, and which are right in the later state.
+    /// The collections whose root and pages lie outside the gaps, so that their later state is
+    /// correct.
     private var unaffected: Set<UInt64> = []
     private var newRoots: [UInt64: [NewRoot]] = [:]
-    /// Earlier roots whose key has another value later, or none.
+    /// By page owner ID, the roots from before the gap whose key later has another value or none.
     private var formerRoots: [UInt64: RecordChange] = [:]
-    /// Collections whose first page is in the later state. It is written when a collection gets pages.
+    /// The collections whose first page exists in the later state. That page is written when a
+    /// collection gets pages.
     private var laterKeyPages: Set<UInt64> = []
 
     /// Collections whose pages come from the earlier state.
     private var rolledBack: Set<UInt64> = []
     private var choices: [Bytes: Choice] = [:]
-    /// The routed key that each collection's first page must name, where it may name another.
+    /// By page owner ID, the routed key that must be written into a collection's first page, which
+    /// may still name another.
     private var keys: [UInt64: Bytes] = [:]
-    /// Changes that only the gap held are unknown, so their collections are not among these.
+    /// The collections that are restored outdated or not at all. Those changed only within the gap
+    /// cannot be detected, and are not listed.
     public private(set) var incomplete: [IncompleteCollection] = []
 
     public init(_ partitioning: Partitioning, gaps: [KeyRange]) {
@@ -133,7 +142,7 @@ public struct CollectionRollback: Sendable {
 
     // MARK: Second pass
 
-    /// The record to restore, if any.
+    /// Returns the version of the record to restore, or nil to omit it.
     public func select(_ versions: RecordVersions) -> RecordChange? {
         guard let either = versions.later ?? versions.earlier else { return nil }
         if let page = page(either) {
@@ -175,7 +184,8 @@ public struct CollectionRollback: Sendable {
         record.key.dropFirst(prefixCount).withUnsafeBytes(ReservedKey.parsePage)
     }
 
-    /// 0 unless the record is the root of a collection with pages.
+    /// Returns the page owner ID if the record is the root of a collection with pages, and
+    /// otherwise 0.
     private static func owner(_ record: RecordChange) -> UInt64 {
         guard let body = record.record, let flags = body.first else { return 0 }
         return body.dropFirst().withUnsafeBytes {

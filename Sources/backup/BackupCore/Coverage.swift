@@ -1,4 +1,5 @@
-// Which states a backup can give, and of what it puts them together. Nothing is trusted that does not join.
+// Finds which states a backup can restore, and from which objects. Only changes that connect to a
+// known state without a gap are used.
 
 import KVBase
 import ReplicationCore
@@ -6,7 +7,7 @@ import ShardCore
 
 /// Finds which states of a table an `Archive` can restore, without reading any record.
 public struct Coverage {
-    /// A state of a range from which changes can be followed.
+    /// A known state of a key range, to which later changes can be applied.
     struct Base {
         var range: KeyRange
         var start: WalkStart
@@ -27,7 +28,8 @@ public struct Coverage {
     let flushes: [TableID: [RangeEvent]]
     private(set) var skipsGaps: Bool
 
-    /// `skipsGaps`: plans use whatever is readable, instead of stopping at the first missing change.
+    /// With `skipsGaps`, plans use whatever is readable, instead of stopping at the first missing
+    /// change.
     public init(_ archive: Archive, skipsGaps: Bool = false) {
         self.archive = archive
         self.skipsGaps = skipsGaps
@@ -159,7 +161,7 @@ public struct Coverage {
                 guard olderWay.obstacle?.mayClose == true else { break }
                 (last, way) = (older, olderWay)
             }
-            // The oldest one whose way leads as far.
+            // Find the oldest base whose chain reaches as far.
             let first = usable.last { end(from: $0).known == way.known } ?? last
             oldest = max(oldest, first.start.floor)
             newest = min(newest, way.known)
@@ -167,7 +169,8 @@ public struct Coverage {
         return oldest <= newest && newest < .highest ? oldest...newest : nil
     }
 
-    /// Bounds the search across consecutive gaps. A backup with more of them is hardly usable.
+    /// The most consecutive gaps that a search for a restorable time crosses. A backup with more of
+    /// them is hardly usable.
     static let triesMax = 64
 
     // MARK: Helpers
@@ -215,7 +218,8 @@ public struct Coverage {
 
     var tables: [TableID] { bases.keys.sorted() }
 
-    /// The last stored flush of any of these keys in a period, whether or not a chain leads to it.
+    /// Returns the last backed-up flush of any of these keys in a period, whether or not a chain of
+    /// changes leads to it.
     func lastFlush(
         of table: TableID, _ range: KeyRange, after floor: Sequencer,
         until recoveryPoint: Sequencer = .highest
@@ -253,8 +257,9 @@ public struct Coverage {
         }
     }
 
-    /// `bases` is sorted newest first. The newest usable one reaches as far as any, because an
-    /// older one would have to pass through the same log.
+    /// Returns the base and the changes that restore `interval` at `recoveryPoint`, or the gap that
+    /// prevents it. `bases` is sorted newest first. The newest usable one reaches as far as any,
+    /// because an older one would have to pass through the same log.
     func state(
         of interval: KeyRange, _ table: TableID, _ bases: [Base], at recoveryPoint: Sequencer?
     ) -> Result<(base: Base, walk: Walk), CoverageGap> {
@@ -269,7 +274,8 @@ public struct Coverage {
         guard let obstacle = walk.obstacle else { return .success((base, walk)) }
         var isDropped = false
         if case .dropped = obstacle { isDropped = true }
-        // The newest state is what there is, unless there is none.
+        // Without a recovery point, the end of the chain is the newest state, unless the table was
+        // dropped.
         if recoveryPoint == nil, !isDropped { return .success((base, walk)) }
         return .failure(
             CoverageGap(
@@ -284,7 +290,7 @@ public struct Coverage {
         let recoveryPoint = pieces.map(\.recoveryPoint).max() ?? .zero
         return sets.sorted().flatMap { set in
             archive.sets[set].parts.filter { part in
-                // A key of a part that is missing goes another way.
+                // Keys of a missing part are restored from other objects.
                 part.table == table && part.range.overlaps(range) && part.last > floor
                     && part.first <= recoveryPoint && archive.isUsable(part.name)
             }

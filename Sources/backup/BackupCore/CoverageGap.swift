@@ -7,19 +7,22 @@ import ShardCore
 /// A key range that cannot be fully restored to some time. It is found before anything is written.
 public struct CoverageGap: Error, Hashable, Sendable {
     public enum Reason: Hashable, Sendable {
-        /// There is no page from that time or before, and no record of the table's creation.
+        /// The backup has no page (full copy of the keys) from that time or before, and no record
+        /// of the table's creation.
         case noPage
-        /// The table was dropped then.
+        /// The table was dropped at this sequencer.
         case dropped(Sequencer)
         /// The group's stored log ends at this entry, at least so far.
         case ends(GroupID, LogIndex)
         /// The keys moved to this group, whose first changes to them are not stored so far.
         case handover(GroupID)
-        /// Entries of the group between these two were never stored.
+        /// The group's log entries between these two indexes were never backed up.
         case hole(GroupID, LogIndex, LogIndex)
-        /// A quorum recovery left this group with other records than its stored log leads to.
+        /// After a quorum recovery, the group's records differ from what its backed-up log leads
+        /// to.
         case revived(GroupID)
-        /// All replicas were down, so only the end state of the period up to then is known.
+        /// All replicas were down, so the backup has no state within that period, only the one at
+        /// `until`.
         case span(GroupID, until: Sequencer)
         /// The changes of that period were deleted by retention.
         case expired
@@ -46,7 +49,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
     public var reason: Reason
     /// The last restorable time before the requested one.
     public var known: Sequencer?
-    /// The first time after the requested one from which something is known again.
+    /// The first time after the requested one at which the backup has data again.
     public var next: Sequencer?
 
     public init(
@@ -60,7 +63,8 @@ public struct CoverageGap: Error, Hashable, Sendable {
     }
 
     var isEnd: Bool { if case .ends = reason { true } else { false } }
-    /// The chain stops where the stored log does, so later objects may continue it.
+    /// Whether later uploads may close the gap, because it is only the current end of the backed-up
+    /// log.
     public var mayClose: Bool { reason.mayClose }
     var isDrop: Bool { if case .dropped = reason { true } else { false } }
     var objects: [String] { if case .unusable(let names) = reason { names } else { [] } }
@@ -108,7 +112,7 @@ extension Sequencer {
         self.init(time: time, counter: .max, node: NodeID(UInt32.max))
     }
 
-    /// Its time in UTC, to the millisecond: `2026-03-01T12:00:00.250Z`.
+    /// The sequencer's time in UTC, to the millisecond: `2026-03-01T12:00:00.250Z`.
     public var utc: String {
         func digits(_ value: UInt64, _ count: Int) -> String {
             let text = "\(value)"
@@ -129,7 +133,8 @@ extension Sequencer {
             + digits(seconds % 60, 2) + "." + digits(time / 1_000_000 % 1_000, 3) + "Z"
     }
 
-    /// The latest time to request from a backup that ends here: a time includes its whole millisecond.
+    /// The latest recovery point that can be requested as a time from a backup that ends at this
+    /// sequencer. A requested time includes its whole millisecond.
     public var lastWholeMillisecond: Sequencer {
         let start = time - time % 1_000_000
         let isEnd = time - start == 999_999 && self == Sequencer(endOf: time)

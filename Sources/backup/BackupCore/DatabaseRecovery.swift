@@ -8,8 +8,8 @@ import KVBase
 import ShardCore
 
 extension Coverage {
-    /// The plan for a table at a requested point, or with nil at the latest one. Unlike a plan for a table ID, it
-    /// divides no program and no collection.
+    /// Plans the restore of a table at `recoveryPoint`, or for nil at the latest one. Unlike a plan
+    /// for a table ID, it never restores only part of a program's writes or of a collection.
     public func plan(
         restoring table: Table, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
@@ -75,7 +75,8 @@ extension Coverage {
         return ranges
     }
 
-    /// Backup pages are uploaded independently of the log, so after a crash some are newer than its end. Their keys
+    /// Returns the latest point to which all keys of `shard` can be restored. Backup pages are
+    /// uploaded independently of the log, so after a crash some are newer than its end. Their keys
     /// then return to that end, by way of older pages.
     private func latestCommonPoint(
         of shard: KeyRange, in latest: RestorePlan

@@ -14,23 +14,24 @@ public struct Deletion: Hashable, Sendable {
         public var pointName: String { "before-\(rawValue)" }
     }
 
-    /// In nanoseconds. The shards of one flush log it within seconds, by clocks that may differ.
+    /// The longest time between the first and last shard of one flush, in nanoseconds. The shards
+    /// log it within seconds, by clocks that may differ.
     private static let flushSpreadMax: UInt64 = 60_000_000_000
 
     public let kind: Kind
     /// The table, with the last name that it had.
     public let table: Table
-    /// In descending order of sequencers. Their ranges do not overlap.
+    /// The shards' events, in descending order of sequencers. Their ranges do not overlap.
     private var events: [RangeEvent]
     private var uncovered: [KeyRange]
 
-    /// When the first shard logged it.
+    /// The sequencer with which the first shard logged the deletion.
     public var sequencer: Sequencer { events[events.count - 1].sequencer }
 
-    /// Selects this deletion wherever a recovery point is accepted.
+    /// The name that selects the state before this deletion wherever a recovery point is accepted.
     public var pointName: String { "\(kind.pointName):\(sequencer)" }
 
-    /// Each shard with every write that preceded its own deletion.
+    /// The recovery point of each shard just before its own part of the deletion.
     public var precedingPoints: RecoveryPoints {
         var points = RecoveryPoints(sequencer.previous)
         for event in events { points.set(event.sequencer.previous, in: event.range) }
@@ -68,7 +69,8 @@ public struct Deletion: Hashable, Sendable {
         return deletions
     }
 
-    /// A drop may take any time, because it waits for groups that are down.
+    /// Whether an event at `earlier` may still belong to this deletion. A drop may take any time,
+    /// because it waits for groups that are down.
     private func mayContinue(at earlier: Sequencer) -> Bool {
         !uncovered.isEmpty
             && (kind == .drop || events[0].sequencer.time - earlier.time <= Self.flushSpreadMax)
@@ -87,7 +89,7 @@ public struct Deletion: Hashable, Sendable {
 /// Selects the last flush or drop of a table, up to some point.
 public struct DeletionQuery: Hashable, Sendable {
     public var kind: Deletion.Kind
-    /// Later deletions are ignored.
+    /// The upper bound of the search; later deletions are ignored.
     public var until: Sequencer
     /// How far each group's log was committed after the request. The backup must reach these positions or `until`, or
     /// the wanted deletion may still be on its way there. Times cannot tell, because sequencers may be ahead of every clock.
@@ -114,7 +116,8 @@ extension Coverage {
             .sorted { ($0.sequencer, $0.table.id) > ($1.sequencer, $1.table.id) }
     }
 
-    /// Throws `.unavailable` while the backup is too far behind to tell.
+    /// Finds the flush or drop of the table `name` that `query` selects. Throws `.unavailable`
+    /// while the backup is too far behind to tell.
     public func deletion(of name: String, _ query: DeletionQuery) throws(DatabaseError) -> Deletion
     {
         let tables = latestNames.filter { $0.name == name }
@@ -160,8 +163,9 @@ extension Coverage {
         return latestNames.first { events[$0.id]?.contains { $0.sequencer == query.until } == true }
     }
 
-    /// Why the wanted deletion may still be on its way to the backup; nil if it cannot be. `tables`: those of one name, in
-    /// order of ID. `isListed`: the query names a stored deletion exactly, so newer tables do not matter.
+    /// Returns why the wanted deletion may not be uploaded yet, or nil if it must be. `tables` are
+    /// those of one name, in order of ID. `isListed` means that the query names a stored deletion
+    /// exactly, so newer tables do not matter.
     private func lag(of tables: [Table], _ query: DeletionQuery, isListed: Bool) -> String? {
         let absent = "the table is not in the backup yet"
         if !isListed, let live = query.liveTable,
@@ -185,7 +189,8 @@ extension Coverage {
         return nil
     }
 
-    /// `ends`: where the table's chains stop for now.
+    /// Returns why the table's backup is behind the `committed` positions, or nil. `ends` are the
+    /// current ends of its chains.
     private func lag(
         of table: TableID, endingAt ends: [CoverageGap], _ committed: [GroupID: LogPosition]
     ) -> String? {

@@ -1,4 +1,5 @@
-// How objects describe what is in them. Magic and version are the object's (`DataBackup`).
+// The encoding of the descriptions in backup objects. `DataBackup` adds the magic number and
+// version.
 
 import KVBase
 import ReplicationCore
@@ -191,7 +192,8 @@ extension PageHeader {
 }
 
 extension Archive {
-    /// Omits the list of unusable objects, which each reader determines for itself.
+    /// Encodes the catalogue, without the list of unusable objects, which each reader determines
+    /// for itself.
     public func encode(into writer: inout ByteWriter) {
         writer.write(list: pages) { writer, page in
             writer.write(page.name)

@@ -1,4 +1,4 @@
-// Which sets of changes are put together next, so that few objects hold much.
+// Plans folds: compactions that merge many small change sets into one.
 
 import KVBase
 
@@ -12,8 +12,8 @@ extension Archive {
         folds(before: horizon).first ?? []
     }
 
-    /// The sets of all folds that are due, in order. Planning sorts the whole backlog, which is too
-    /// slow to repeat for each fold.
+    /// Returns the input sets of all compactions (folds) that are due, in order. Planning sorts the
+    /// whole backlog, which is too slow to repeat for each one.
     public func folds(before horizon: Sequencer) -> [[ChangeSet]] {
         let superseded = superseded
         let now = min(horizon, newest)
@@ -32,13 +32,13 @@ extension Archive {
         }
     }
 
-    /// A compaction keeps one block of each set in memory.
+    /// The most sets in one compaction, which keeps one block of each in memory.
     static let foldedSetsMax = 64
     static let foldedSetsMin = 32
-    /// A compaction gains nothing from producing a larger set than this.
+    /// Sets of this size are not compacted further, since larger ones would gain nothing.
     private static let foldedBytesMax: UInt64 = 1 << 30
 
-    /// The names of the sets that have been replaced by others with all their contents.
+    /// The names of the sets whose entire contents a compaction has copied into another set.
     public var superseded: Set<String> {
         var names: Set<String> = []
         for set in sets where !set.replaced.isEmpty && !unusable.contains(set.name) {

@@ -7,7 +7,7 @@ import ReplicationCore
 /// Changes record only their sequencer, not their log, so a state of the later log can begin only
 /// above everything stored of the earlier one.
 struct Forks {
-    /// The entries of one term that are known.
+    /// The known log entries of one term.
     private struct Stretch {
         var term: Term
         var first: LogIndex
@@ -17,13 +17,14 @@ struct Forks {
         /// The term of the preceding entry, if a run contains both.
         var previous: Term?
 
-        /// Whether an entry of an earlier term cannot be in the same log.
+        /// Whether `entry`, of an earlier term, cannot be in the same log as these entries.
         func excludes(_ entry: LogPosition) -> Bool {
             entry.term < term && (entry.index >= first || entry.term > previous ?? term)
         }
     }
 
-    /// The first term of each later log, with the highest mark of the logs before it. In order of terms.
+    /// For each fork, the first term of the later log and the highest watermark of the abandoned
+    /// ones, in order of terms.
     private var forks: [(stretch: Stretch, lostMark: Sequencer)] = []
 
     /// All `runs` must belong to one group.
@@ -59,12 +60,13 @@ struct Forks {
         }
     }
 
-    /// The lowest watermark that a state needs in order to continue with entries of this term.
+    /// Returns the lowest watermark that a state needs in order to continue with entries of this
+    /// term.
     func lostMark(before term: Term) -> Sequencer {
         forks.reduce(.zero) { $1.stretch.term <= term ? max($0, $1.lostMark) : $0 }
     }
 
-    /// Whether the group continued without this entry.
+    /// Whether the group discarded this entry in a quorum recovery.
     func isLost(_ position: LogPosition) -> Bool {
         forks.contains { $0.stretch.excludes(position) }
     }

@@ -3,16 +3,19 @@
 import KVBase
 import ShardCore
 
-/// Where the chains of one shard break, for `CollectionRollback`.
+/// The gaps in the backup of one shard and its last state before them, as `CollectionRollback`
+/// needs them.
 public struct ShardBreak: Sendable {
-    /// The routed keys of which changes may be missing. Empty if the chains only end, all at one point.
+    /// The ranges of routed keys whose changes may be missing. Empty if all chains simply end at
+    /// one point.
     public let gaps: [KeyRange]
     /// The last state of the whole shard before the gaps; nil if there is none.
     public let earlier: RestorePlan?
 }
 
 extension Coverage {
-    /// Nil for a table that is known not to be a database, and so has no collections.
+    /// Returns the gaps of a shard before `recoveryPoint`. Nil for a table that is known not to be
+    /// a database, and so has no collections.
     public func shardBreak(of table: TableID, _ shard: KeyRange, before recoveryPoint: Sequencer)
         -> ShardBreak?
     {
@@ -28,7 +31,8 @@ extension Coverage {
         return ShardBreak(gaps: gaps, earlier: strict.lastPlan(of: table, shard, recoveryPoint))
     }
 
-    /// The last state of the whole range before a point that the backup does not cover.
+    /// Plans the restore of the whole range to its last restorable time before `recoveryPoint`,
+    /// which the backup does not cover.
     private func lastPlan(of table: TableID, _ range: KeyRange, _ recoveryPoint: Sequencer)
         -> RestorePlan?
     {

@@ -4,7 +4,8 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// A range of log entries, after `before` and up to `through`, whose changes are all stored.
+/// A range of one group's log entries, after `before` and up to `through`, whose changes are all
+/// backed up.
 ///
 /// Runs of a group join if one continues from a position, index and term, that the other contains.
 /// They may overlap.
@@ -15,8 +16,9 @@ public struct GroupRun: Hashable, Sendable {
     /// The first entry of each term that begins within the run, in order. Most runs have none.
     public var terms: [LogPosition]
     public var through: LogIndex
-    /// The highest sequencer that entries up to `through` were logged with (`CommandBatch.last`): all later ones have a
-    /// higher one. **Not the group's floor**, which an activation raises above entries that are under way.
+    /// The watermark: the highest sequencer that entries up to `through` were logged with
+    /// (`CommandBatch.last`), so that all later ones have a higher one. It is not the group's
+    /// floor, which an activation raises above entries that are still in flight.
     public var mark: Sequencer
     /// Whether only the state at `through` is known, not those before it. Such a run has no events.
     public var isSpan: Bool
@@ -84,8 +86,8 @@ public struct GroupRun: Hashable, Sendable {
     }
 }
 
-/// Something that happened to a key range in one group. Refused or repeated commands are not
-/// events, and neither are splits and merges, which move no key.
+/// A change to the existence or ownership of a key range in one group. Refused or repeated commands
+/// are not events, and neither are splits and merges, which move no key.
 public struct RangeEvent: Hashable, Sendable {
     public enum Kind: Hashable, Sendable {
         /// The table was created: the group owns the keys from here on, and they have no records.
@@ -97,9 +99,10 @@ public struct RangeEvent: Hashable, Sendable {
         case activated(from: GroupID, floor: Sequencer)
         /// The table was dropped. Deleting a former copy of moved keys is not an event.
         case dropped
-        /// In a stream, sets the replicas that own the keys from here on.
+        /// In the backup of a quorum replica, records which replicas own the keys from here on.
         case placed(Ownership)
-        /// The group continues with what it has after a quorum recovery. No earlier state applies.
+        /// After a quorum recovery, the group continues with the records that it has. Earlier
+        /// backed-up states no longer lead to later ones.
         case adopted
         /// All records were deleted. Changes with the event's own sequencer come after that.
         case flushed

@@ -4,14 +4,14 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// The changes of a group that are not known to be stored, in pieces.
+/// The changes of one group that a node buffers, in pieces, until they are known to be uploaded.
 ///
 /// Invariant: the first piece continues from `base`, each other piece from its predecessor, and the
 /// last one ends at `end`.
 struct HeldChanges: Sendable {
     struct Piece: Sendable {
         var run: GroupRun
-        /// Empty if the changes are spooled to disk.
+        /// The piece's changes; empty once they are spooled to disk.
         var changes = ChangeList()
         /// When the piece's first entry was applied.
         var since: Instant
@@ -25,7 +25,8 @@ struct HeldChanges: Sendable {
     private(set) var base: LogPosition
     private(set) var pieces: [Piece] = []
     private(set) var end: LogPosition
-    /// The position that any node is known to have uploaded, or the initial position.
+    /// The log position up to which some node is known to have uploaded the group's changes; zero
+    /// if none is known.
     private(set) var stored = LogPosition()
     /// The highest watermark among the uploaded runs that were applied here.
     private(set) var mark = Sequencer.zero
@@ -35,19 +36,21 @@ struct HeldChanges: Sendable {
     private(set) var assignment: UInt64?
     /// Whether the replica was removed. The group is forgotten once the rest is uploaded.
     var isGone = false
-    /// `base` is where the cluster's format version first allowed backups, so no other node has earlier changes.
+    /// Whether `base` is where the cluster's format version first allowed backups, so that no other
+    /// node has earlier changes.
     var isFirstCapture = false
-    /// Since when `lacks` has been true, or nil.
+    /// Since when `lacksChanges` has been true, or nil.
     private(set) var lacksSince: Instant?
-    /// Whether news of an upload made `isJoined` true, and that news is not durable yet.
+    /// Whether an upload by any node has made `isContiguous` true, and its position is not durable
+    /// here yet.
     var hasJoinedLately = false
 
     init(_ group: GroupID, from base: LogPosition) {
         (self.group, self.base, end) = (group, base, base)
     }
 
-    /// Whether the held changes follow the uploaded ones without a gap, so that dropping a piece
-    /// would lose recovery points. A group that began here is complete from its first entry.
+    /// Whether the buffered changes follow the uploaded ones without a gap, so that dropping a
+    /// piece would lose recovery points. A group that began here is complete from its first entry.
     var isJoined: Bool { base.index <= stored.index }
 
     /// Whether this node must upload but lacks some changes. Another node may have them, and would
@@ -60,8 +63,8 @@ struct HeldChanges: Sendable {
 
     mutating func recordLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
 
-    /// Changes up to this index are neither uploaded nor held. If no upload is known, that covers
-    /// everything before the held changes, since the backup was off or never ran.
+    /// The log index up to which changes are neither uploaded nor buffered. If no upload is known,
+    /// that covers everything before the buffered changes, since the backup was off or never ran.
     var gap: LogIndex { isJoined ? lastGap : base.index }
 
     /// The size of the changes that are in memory.
@@ -69,7 +72,7 @@ struct HeldChanges: Sendable {
 
     // MARK: Coming
 
-    /// What becomes of a run that was applied here.
+    /// Whether the changes of an applied run must be buffered.
     enum Intake: Sendable {
         /// The run's changes are appended to the last piece.
         case taken
@@ -77,12 +80,12 @@ struct HeldChanges: Sendable {
         case known
     }
 
-    /// Prepares to hold the changes of `run`. If it does not follow the held ones, they are
+    /// Prepares to buffer the changes of `run`. If it does not follow the buffered ones, those are
     /// dropped.
     mutating func take(_ run: GroupRun, at now: Instant, pieceBytes: Int) -> Intake {
         if covers(stored, run) {
             mark = max(mark, run.mark)
-            // Others were faster, or it is repeated.
+            // Another node has already uploaded the run, or it is repeated.
             if run.end.isBehind(end) { begin(at: run.end) }
             return .known
         }
@@ -99,7 +102,7 @@ struct HeldChanges: Sendable {
         return .taken
     }
 
-    /// Adds changes of the run that was taken last.
+    /// Adds changes of the run that was last passed to `append`.
     mutating func add(_ write: (inout ChangeList) -> Void) {
         write(&pieces[pieces.count - 1].changes)
     }
@@ -123,13 +126,13 @@ struct HeldChanges: Sendable {
 
     // MARK: Going
 
-    /// Drops everything, and continues from `position`.
+    /// Drops all buffered changes, and continues from `position`.
     mutating func begin(at position: LogPosition) {
         pieces.removeAll()
         (base, end, isFirstCapture) = (position, position, false)
     }
 
-    /// Drops what was applied before `time`.
+    /// Drops the pieces that began before `time`.
     mutating func letGo(before time: Instant) {
         while let first = pieces.first, first.since < time { removeFirst() }
     }
@@ -191,7 +194,8 @@ struct HeldChanges: Sendable {
 }
 
 extension LogPosition {
-    /// Whether this position is later in the same log, or in a later log of the group.
+    /// Whether this position comes after `other`: later in the same log, or in a later log of the
+    /// group.
     func isBehind(_ other: LogPosition) -> Bool {
         (term, index) > (other.term, other.index)
     }

@@ -7,7 +7,7 @@ import ReplicationCore
 struct WalkStart: Hashable {
     var group: GroupID
     var position: LogPosition
-    /// Changes up to here are known.
+    /// The sequencer up to which the starting state includes all changes.
     var floor: Sequencer
     /// The index in `Archive.sets` of the set that describes the start, or nil for a page.
     var set: Int?
@@ -15,17 +15,18 @@ struct WalkStart: Hashable {
 
 /// The result of following a key's changes through the stored logs.
 struct Walk {
-    /// All changes of the key up to here are in `sets`, or were known at the start.
+    /// All changes of the key up to this sequencer are in `sets`, or in the starting state.
     var known: Sequencer
-    /// The group that owned the key at `known`. Unreliable along a `Trail`.
+    /// The group that owned the key at `known`. It is not reliable if the walk used a `WalkCache`.
     var owner: GroupID
-    /// Indices into `Archive.sets`.
+    /// The change sets that hold the key's changes, as indices into `Archive.sets`.
     var sets: [Int] = []
     /// What stopped the walk, or nil if it reached the recovery point.
     var obstacle: CoverageGap.Reason?
     /// The first known time after the obstacle, if there is one.
     var next: Sequencer?
-    /// The last flush of the key on the way. Unreliable along a `Trail`.
+    /// The last flush of the key that the walk passed. It is not reliable if the walk used a
+    /// `WalkCache`.
     var flush: Sequencer?
 }
 
@@ -66,7 +67,7 @@ struct LogIndexes {
 
     /// The unusable objects whose contents are unknown.
     private let strangers: [String]
-    /// Parts of sets that cannot be used. Most sets have none.
+    /// The unusable parts, by index of their set and by table. Most sets have none.
     private var lost: [Int: [TableID: [ChangePart]]] = [:]
     /// The runs of each group, sorted by `before`.
     private var runs: [GroupID: [Stored]] = [:]
@@ -119,8 +120,8 @@ struct LogIndexes {
         holeEnds[group] ?? .zero > recoveryPoint
     }
 
-    /// Whether the start is above all changes that its group lost. Otherwise those would be
-    /// mistaken for later changes of the same log.
+    /// Whether the starting state is newer than all changes that its group discarded in a quorum
+    /// recovery. Otherwise those would be mistaken for later changes of the same log.
     func isAboveLostChanges(_ start: WalkStart) -> Bool {
         start.floor >= forks[start.group]?.lostMark(before: start.position.term) ?? .zero
     }
@@ -141,7 +142,8 @@ struct LogIndexes {
         case obstacle(CoverageGap.Reason, next: Sequencer?)
     }
 
-    /// The run that leads furthest from a position, for a state as of `recoveryPoint`.
+    /// Returns the run that leads furthest from `position` toward `recoveryPoint`, or the reason
+    /// why none does.
     private func next(
         _ group: GroupID, _ position: LogPosition, _ key: Bytes, _ table: TableID,
         behind known: Sequencer, until recoveryPoint: Sequencer
@@ -190,7 +192,7 @@ struct LogIndexes {
         if let span { return .obstacle(.span(group, until: span), next: span) }
         if isForked { return .obstacle(.revived(group), next: nil) }
         if behind < stored.count {
-            // One of those of which nothing is known may be what is missing.
+            // An unreadable object with unknown contents may hold the missing entries.
             guard strangers.isEmpty else { return .obstacle(.unusable(strangers), next: nil) }
             let later = stored[behind].run.before.index
             return .obstacle(.hole(group, position.index, later), next: nil)
@@ -198,7 +200,8 @@ struct LogIndexes {
         return .obstacle(.ends(group, position.index), next: nil)
     }
 
-    /// Omits the sets that an earlier walk on the same trail returned.
+    /// Like the other `walk`, but stops where it meets an earlier walk in `cache`, and omits the
+    /// sets that that one returned.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         along trail: inout Trail
@@ -217,8 +220,9 @@ struct LogIndexes {
         return walk
     }
 
-    /// `recoveryPoint` must not be below the start's floor. `known` returns the result of a walk from a
-    /// given entry, if that is already known.
+    /// Follows the changes of `key` from `start` to `recoveryPoint`, which must not be below the
+    /// start's floor. `known` returns the result of a walk from a given entry, if that is already
+    /// known.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         known: (GroupID, LogPosition) -> Walk? = { _, _ in nil }
@@ -249,7 +253,7 @@ struct LogIndexes {
             walk.sets.append(stored.set)
             for event in stored.events[table] ?? []
             where event.index > position.index && event.range.contains(key) {
-                // Nothing was written between the fence and what comes now.
+                // Nothing was written between the fence and this event.
                 if event.sequencer > recoveryPoint, heir == nil || event.takesBack {
                     walk.known = recoveryPoint
                     return walk
@@ -286,7 +290,7 @@ struct LogIndexes {
                     heir = target
                 case .activated:
                     guard heir != nil, event.takesBack else {
-                        // It was elsewhere meanwhile, and of that nothing is stored.
+                        // The key was in another group meanwhile, whose changes are not backed up.
                         walk.obstacle =
                             heir.map { .handover($0) } ?? .hole(group, position.index, event.index)
                         return walk
@@ -303,8 +307,8 @@ struct LogIndexes {
 }
 
 extension GroupRun {
-    /// A run without a watermark adds no recovery point and may cross a fork, so it serves only to
-    /// reach the next run.
+    /// Whether a walk should prefer this run to `other`. A run without a watermark adds no recovery
+    /// point and may cross a fork, so it serves only to reach the next run.
     fileprivate func isBetter(than other: GroupRun) -> Bool {
         if other.mark == .zero { return mark != .zero || through < other.through }
         return mark != .zero && through > other.through

@@ -7,7 +7,7 @@ import ShardCore
 public struct MetadataTables: Hashable, Sendable {
     /// All tables, whatever their state.
     public var tables: [Table]
-    /// Tables from this ID on were created later.
+    /// The next table ID to be issued; tables with this or a higher ID were created after `asOf`.
     public var nextID: TableID
     public var asOf: Sequencer
 
@@ -33,7 +33,8 @@ public struct MetadataTables: Hashable, Sendable {
 }
 
 extension Archive {
-    /// Corrects `tables(at: recoveryPoint)`. The result holds only for that point, and must not be stored.
+    /// Corrects the result of `tables(at: recoveryPoint)` with the metadata. The archive is then
+    /// valid only for that point, and must not be stored.
     public mutating func adopt(_ metadata: MetadataTables, at recoveryPoint: Sequencer?) {
         let end = recoveryPoint ?? .highest
         let changes = tables.flatMap { [$0.since, $0.until ?? .zero] } + [oldest ?? .zero]

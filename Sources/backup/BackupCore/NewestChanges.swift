@@ -10,7 +10,7 @@ public struct NewestChanges {
     private let table: TableID
     private let pieces: [RestorePlan.Piece]
     private let bytesMax: Int
-    /// Used for look-up, and sorted at the end. It is never iterated in its own order.
+    /// The newest change by key. The dictionary's order is never used; the result is sorted.
     private var changes: [Bytes: RecordChange] = [:]
     private var bytes = 0
 
@@ -68,6 +68,6 @@ extension RecordChange {
 }
 
 extension ChangeList.Change {
-    /// The `byteCount` of a copy.
+    /// The approximate size in memory of a `RecordChange` copied from this change.
     public var byteCount: Int { key.count + (record?.count ?? 0) + RecordChange.overheadBytes }
 }

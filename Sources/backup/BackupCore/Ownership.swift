@@ -4,8 +4,8 @@ import KVBase
 import QuorumCore
 import ShardCore
 
-/// A quorum shard's owners as recorded in backup objects, so that the streams needed for a recovery
-/// point are known before any record is read.
+/// A quorum shard's owners as recorded in backup objects, so that a restore knows which replicas'
+/// backups it needs before it reads any record.
 public struct Ownership: Hashable, Sendable {
     public var placement: QuorumPlacement
     public var policy: QuorumPolicy
@@ -39,7 +39,8 @@ public struct Ownership: Hashable, Sendable {
 }
 
 extension RangeEvent {
-    /// Converts the event to its form in the replica's stream.
+    /// Converts the event to the table id and keys under which the quorum replica is backed up (see
+    /// `StreamKey`).
     public func inStream(of replica: ReplicaID) -> RangeEvent {
         RangeEvent(
             index: index, sequencer: sequencer, table: TableID(streamOf: replica),
@@ -47,7 +48,7 @@ extension RangeEvent {
     }
 }
 
-/// The history of owners that the streams of a backup record.
+/// The history of each quorum shard's owners, as the backups of its replicas record it.
 struct Ownerships {
     struct Known {
         /// The ownership applies from this time at the latest.
@@ -55,7 +56,8 @@ struct Ownerships {
         var ownership: Ownership
     }
 
-    /// By the key of a virtual range's floor, then by stream, the oldest first.
+    /// The recorded ownerships by the key of a virtual range's floor and then by stream, oldest
+    /// first.
     private var known: [Bytes: [TableID: [Known]]] = [:]
 
     init(_ archive: Archive) {

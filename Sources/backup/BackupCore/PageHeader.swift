@@ -14,13 +14,13 @@ public struct PageHeader: Hashable, Sendable {
     public var group: GroupID
     /// The last log entry that the page includes.
     public var position: LogPosition
-    /// The highest sequencer that entries up to there were logged with, as `GroupRun.mark`. Changes of the range up to
-    /// it are in the page, deletes too.
+    /// The highest sequencer that entries up to `position` were logged with, like `GroupRun.mark`.
+    /// The page reflects all changes of the range up to it, including deletes.
     public var floor: Sequencer
     public var records: UInt64
     /// The `RecordDigest.value` of the records.
     public var digest: UInt64
-    /// Set exactly for the pages of streams.
+    /// The shard's owners if the page is of a quorum replica, and otherwise nil.
     public var ownership: Ownership?
 
     public init(
@@ -40,7 +40,7 @@ public struct PageHeader: Hashable, Sendable {
     }
 }
 
-/// A page as a listing of the backup has it.
+/// A backup page's object and description.
 public struct StoredPage: Hashable, Sendable {
     /// The name of the page's object.
     public var name: String

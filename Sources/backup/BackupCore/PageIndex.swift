@@ -8,7 +8,8 @@ import ShardCore
 /// A page is copied again once its changes exceed its object's size. A backup therefore stores at
 /// most about two bytes per byte written, and a restore reads at most about twice the data.
 public struct PageIndex: Sendable {
-    /// Fewer changed bytes are quick to read, so a small shard is not copied after every write.
+    /// A page is not copied again for fewer changed bytes than this. They are quick to read, and a
+    /// small shard would otherwise be copied after every write.
     public static let changedBytesMin: UInt64 = 4 << 20
 
     /// The keys that one page covers, less those that newer pages cover.
@@ -34,7 +35,7 @@ public struct PageIndex: Sendable {
         insert(Piece(range: range, bytes: 0), table)
     }
 
-    /// Marks a range as due, because none of its pages leads to the present.
+    /// Marks a range to be copied again, because none of its pages connects to the current changes.
     public mutating func renew(_ range: KeyRange, of table: TableID) {
         insert(Piece(range: range, bytes: 0, changed: .max), table)
     }
@@ -98,10 +99,11 @@ public struct PageIndex: Sendable {
         return list[first...].prefix { $0.range.overlaps(range) }
     }
 
-    /// The keys of which no page is known.
+    /// Returns the parts of `range` for which no page is known.
     public func holes(in range: KeyRange, of table: TableID) -> [KeyRange] {
         pieces(of: table, in: range).reduce([range]) { rest, piece in
-            // Pieces come in order: what lies in front of one is done with.
+            // Pieces come in key order, so only the last remaining range can overlap the next
+            // piece.
             rest.dropLast() + (rest.last?.without(piece.range) ?? [])
         }
     }

@@ -11,7 +11,8 @@ import ShardCore
 public struct PageRenewal {
     private let coverage: Coverage
     private let horizon: Sequencer
-    /// Newest first. Deleted parts count: a page that also serves other keys can outlive them.
+    /// The change parts of each table, newest first. Deleted parts count, since a page that also
+    /// serves other keys can outlive them.
     private let parts: [TableID: [ChangePart]]
 
     public init(_ coverage: Coverage, horizon: Sequencer) {
@@ -21,7 +22,8 @@ public struct PageRenewal {
             .mapValues { $0.sorted { $0.last > $1.last } }
     }
 
-    /// In key order. `copied`: the time of the range's newest page, or of its creation.
+    /// Returns the ranges to copy again, in key order. `copied` is the time of a range's newest
+    /// page, or of its creation.
     public func due(of table: TableID, in range: KeyRange = .all) -> [(
         range: KeyRange, copied: Sequencer
     )] {
@@ -56,11 +58,12 @@ public struct PageRenewal {
 }
 
 extension ChangeSet {
-    /// A day, in nanoseconds.
+    /// The age beyond which changes are not merged with new ones: a day, in nanoseconds.
     private static let foldAgeMax: UInt64 = 86_400_000_000_000
 
-    /// A part is deleted only when its newest change has expired, so folding old changes with much
-    /// newer ones would keep them longer. Folds of the first two tiers span less than a day anyway.
+    /// Whether the set must be left out of compactions. A part is deleted only when its newest
+    /// change has expired, so merging old changes with much newer ones would keep them longer.
+    /// Compactions of the first two levels span less than a day anyway.
     func isTooOldToFold(at now: Sequencer) -> Bool {
         let limit = now.time - min(now.time, Self.foldAgeMax)
         return level >= 2 && parts.contains { $0.name != ChangePart.gone && $0.first.time < limit }

@@ -27,7 +27,7 @@ public struct RecordChange: Hashable, Sendable {
             record: change.record.map { Bytes($0) })
     }
 
-    /// The bytes are valid only inside `body`.
+    /// Calls `body` with a view of this change, whose bytes are valid only during the call.
     public func withUnsafeChange<Failure: Error>(
         _ body: (ChangeList.Change) throws(Failure) -> Void
     ) throws(Failure) {

@@ -11,12 +11,12 @@ public struct RecoveryPoints: Hashable, Sendable {
     /// Adjacent ranges of routed keys, in order, which cover all keys.
     private(set) var parts: [Part]
 
-    /// The same point for all keys.
+    /// Uses the same recovery point for all keys.
     public init(_ point: Sequencer) { parts = [Part(range: .all, point: point)] }
 
     public var earliest: Sequencer { parts.reduce(.highest) { min($0, $1.point) } }
 
-    /// Precondition: the range is not empty.
+    /// The earliest recovery point in `range`, which must not be empty.
     func earliest(in range: KeyRange) -> Sequencer {
         parts.reduce(.highest) { $1.range.overlaps(range) ? min($0, $1.point) : $0 }
     }
@@ -38,7 +38,7 @@ public struct RecoveryPoints: Hashable, Sendable {
 }
 
 extension Coverage {
-    /// The state of a range of routed keys, each at its own point.
+    /// Plans the restore of a range of routed keys, each to its own recovery point.
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at points: RecoveryPoints
     ) throws(CoverageGap) -> RestorePlan {

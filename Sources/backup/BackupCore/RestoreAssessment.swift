@@ -5,7 +5,8 @@ import KVBase
 import ShardCore
 
 public enum RestoreScope: Hashable, Sendable {
-    /// All tables of a lost cluster. `hasMetadata`: its metadata backup has supplied their names.
+    /// All tables of a lost cluster. `hasMetadata` says whether its metadata backup has supplied
+    /// their names.
     case cluster(hasMetadata: Bool)
     /// All tables of a running cluster, except those whose first backup is still in progress.
     case runningCluster
@@ -14,11 +15,13 @@ public enum RestoreScope: Hashable, Sendable {
 
 public struct TableAssessment: Sendable {
     public let table: Table
-    /// A restore that stops at breaks has every write up to here. Nil: it would lack whole key ranges.
+    /// The point up to which a restore that stops at breaks has every write. Nil if it would lack
+    /// whole key ranges.
     public fileprivate(set) var recoveryPoint: Sequencer?
     /// The latest point, not after the requested one, to which all of the table can be restored.
     public fileprivate(set) var latestRestorable: Sequencer?
-    /// Contains all missing changes; `.zero` and `.highest` are open ends. Nil if the table is complete.
+    /// The period that contains all missing changes, in which `.zero` and `.highest` are open ends.
+    /// Nil if the table is complete.
     public fileprivate(set) var missing: ClosedRange<Sequencer>?
     public fileprivate(set) var gaps: [CoverageGap] = []
     /// The objects that a restore reads.
@@ -26,7 +29,8 @@ public struct TableAssessment: Sendable {
 
     public var isComplete: Bool { gaps.isEmpty }
 
-    /// The objects at fault. One that vanished before a catalog listed it has no known name.
+    /// The missing or damaged objects that cause the gaps. One that vanished before a catalog
+    /// listed it has no known name.
     public var objects: [String] { Set(gaps.flatMap(\.objects)).sorted() }
 
     public var problem: String? {
@@ -47,14 +51,14 @@ public struct TableAssessment: Sendable {
 }
 
 public struct RestoreAssessment: Sendable {
-    /// What was assessed. A restore must be planned from this.
+    /// The archive that was assessed, from which a restore must be planned.
     public let archive: Archive
-    /// In order of ID, without dropped tables.
+    /// The assessed tables in order of ID, without dropped ones.
     public let tables: [TableAssessment]
     /// Everything that makes the restore incomplete, by table name.
     public let problems: [(name: String, problem: String)]
 
-    /// `recoveryPoint`: nil for the newest state of each key range.
+    /// Assesses a restore to `recoveryPoint`, or for nil to the newest state of each key range.
     public init(
         _ archive: Archive, at recoveryPoint: Sequencer?,
         scope: RestoreScope = .cluster(hasMetadata: false), listing: ListingFacts = ListingFacts()
@@ -124,7 +128,8 @@ private struct TableAssessor {
         namedAt = Dictionary(archive.tables.map { ($0.table.id, $0.since) }, uniquingKeysWith: max)
     }
 
-    /// Nil if the table was dropped: the logs have that before the catalog does.
+    /// Assesses one table. Returns nil if it was dropped, which the logs show before the catalog
+    /// does.
     func assess(_ table: Table, _ keys: KeyRange, isUnfinished: Bool) -> TableAssessment? {
         let keys = table.partitioning == .range ? keys : .all
         guard var result = table.quorum == nil ? chains(of: table, keys) : streams(of: table) else {

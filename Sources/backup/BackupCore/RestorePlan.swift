@@ -7,16 +7,17 @@ public struct RestorePlan: Hashable, Sendable {
     /// A key range that is restored from one page and later changes.
     public struct Piece: Hashable, Sendable {
         public var range: KeyRange
-        /// Nil if the range began without records.
+        /// The page to start from; nil if the range began without records.
         public var page: StoredPage?
-        /// Changes up to here are in the page, and are left out.
+        /// Changes up to this sequencer are already in the page, and are skipped.
         public var floor: Sequencer
         /// The recovery point of this piece.
         public var recoveryPoint: Sequencer
-        /// The group that owned the keys then, or last before a gap that is skipped; `.none` if that is unknown.
+        /// The group that owned the keys at the recovery point, or last before a gap that is
+        /// skipped; `.none` if that is unknown.
         public var owner: GroupID
 
-        /// Without the page and the changes that precede a flush.
+        /// Returns the piece without the page and the changes that precede `flush`.
         func starting(at flush: Sequencer?) -> Piece {
             guard let flush else { return self }
             return Piece(
@@ -50,7 +51,8 @@ public struct RestorePlan: Hashable, Sendable {
         return plan
     }
 
-    /// The pieces that have keys of the range. There may be many thousands.
+    /// Returns the pieces that overlap `range`, by binary search, since there may be many
+    /// thousands.
     public func pieces(in range: KeyRange) -> ArraySlice<Piece> {
         pieces[(pieces.lastIndex(startingUpTo: range.start) ?? 0)...].prefix {
             $0.range.overlaps(range)

@@ -20,7 +20,8 @@ public struct RetentionClocks: Hashable, Sendable {
         self.newestObject = newestObject
     }
 
-    /// The lowest of the times. Nil if clocks differ by over a minute, which stops all deletion.
+    /// The time that retention uses, which is the lowest of the clocks. Nil if they differ by over
+    /// a minute, which stops all deletion.
     public var now: UInt64? {
         let sorted = nodes.sorted()
         let clocks = [controller, store, sorted.isEmpty ? nil : sorted[sorted.count / 2]]
@@ -37,7 +38,7 @@ public struct RetentionClocks: Hashable, Sendable {
 /// A retained state of some keys, with all subsequent changes.
 private struct RetainedChain {
     var floor: Sequencer
-    /// Nil retains all later changes.
+    /// The last change to retain; nil retains all later changes.
     var until: Sequencer?
 
     func needs(_ part: ChangePart) -> Bool {
@@ -139,16 +140,18 @@ extension Coverage {
             if let page = base.page { needs.pages.insert(page.name) }
             lowest = base.start.floor
         }
-        // It needs what the newer ones do.
+        // The oldest retained chain needs everything that the newer ones do.
         guard let lowest else { return }
         // A database is restored to the end of a timestamp.
         ways.append(RetainedChain(floor: lowest, until: end.map { Sequencer(endOf: $0.time) }))
     }
 
-    /// One more chain than needed is kept, in case an object is damaged.
+    /// The number of independent chains retained per range: one more than needed, in case an object
+    /// is damaged.
     static let waysMin = 2
 
-    /// No change after the horizon is deleted, since its table's first page may still arrive.
+    /// Returns the change objects that no retained chain needs. No change after the horizon is
+    /// deleted, since its table's first page may still arrive.
     private func surplusSets(_ needs: Needs, before horizon: Sequencer) -> [String] {
         let floors = needs.ways.values.joined().flatMap(\.ways).map(\.floor)
         let lowest = min(floors.min() ?? .highest, horizon)

@@ -1,4 +1,4 @@
-// Puts the records of pages and what changed since together.
+// Merges the records of pages with the changes made since.
 
 import KVBase
 

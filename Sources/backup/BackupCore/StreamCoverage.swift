@@ -1,5 +1,5 @@
-// What a backup has of quorum tables: the streams of several replicas, which a restore reads as a
-// client reads replicas.
+// Restore coverage of quorum tables. Each replica is backed up as its own stream, and a restore
+// reads a quorum of streams as a client reads replicas.
 
 import KVBase
 import QuorumCore
@@ -12,8 +12,9 @@ public struct StoredCopies: Sendable {
         public var plan: RestorePlan
         /// The ownership as the replica knew it at that time.
         var ownership: Ownership
-        /// If false, this is the replica's last state before it became unavailable. It may have a
-        /// write that no other has; later deletes are covered by the others' floors or tombstones.
+        /// Whether the copy is the replica's state at the recovery point. Otherwise it is the last
+        /// state before the replica became unavailable. That may have a write that no other has;
+        /// later deletes are covered by the others' floors or tombstones.
         public var isOfMoment: Bool
 
         var replica: ReplicaID { ReplicaID(stream: plan.table) }
@@ -21,7 +22,7 @@ public struct StoredCopies: Sendable {
 
     /// The copies of the replicas in the newest placement.
     public private(set) var copies: [Copy]
-    /// The newest ownership that any of them knew, or nil.
+    /// The newest ownership that any of the copied replicas knew, or nil.
     public let ownership: Ownership?
     /// Whether some member's data appears not to have been uploaded yet.
     public let mayGrow: Bool
@@ -45,8 +46,8 @@ public struct StoredCopies: Sendable {
     /// Whether the copies have everything that a quorum read would have found.
     public var isEnough: Bool { ownership?.canBeRead(from: filled) ?? false }
 
-    /// Whether they have every acknowledged write. In a sloppy or weak table that takes more than a
-    /// read does.
+    /// Whether the copies have every acknowledged write. In a sloppy or weak table that takes more
+    /// replicas than a read does.
     public var hasEveryWrite: Bool {
         guard let ownership, isEnough else { return false }
         let (placement, policy) = (ownership.placement, ownership.policy)
@@ -65,7 +66,8 @@ public struct StoredCopies: Sendable {
 }
 
 extension Coverage {
-    /// `range` must be all routed keys of one virtual range.
+    /// Returns the replicas' copies at `recoveryPoint`. `range` must be all routed keys of one
+    /// virtual range.
     public func copies(of table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer)
         -> StoredCopies
     {
@@ -130,7 +132,7 @@ extension Coverage {
     private func newest(_ keys: KeyRange, before limit: Sequencer = .highest) -> Sequencer? {
         var recoveryPoint = limit
         for _ in 0..<Self.triesMax {
-            // The next one at which another stream can be had.
+            // Find the next earlier point at which another stream is restorable.
             let ends = ownerships.streams(of: keys.start).compactMap {
                 survey($0.stream, keys, at: recoveryPoint).gaps.compactMap(\.known).min()
             }
@@ -149,7 +151,7 @@ extension Coverage {
             let found = copies(keys, at: recoveryPoint)
             guard found.isEnough, let ownership = found.ownership else { break }
             var starts: [(replica: ReplicaID, since: Sequencer)] = []
-            // Before this placement it may have taken other owners, or more.
+            // Before this placement, a read quorum may have needed other owners, or more.
             var placed = recoveryPoint
             for (stream, known) in ownerships.streams(of: keys.start) {
                 let replica = ReplicaID(stream: stream)
@@ -179,7 +181,7 @@ extension Coverage {
         for run in archive.sets.lazy.flatMap(\.runs) where run.group.isStream {
             newest[run.group] = max(newest[run.group] ?? .zero, run.mark)
         }
-        // The first one may be there before any change is.
+        // A stream's first page may be stored before any of its changes.
         for page in archive.pages where page.header.group.isStream {
             newest[page.header.group] = max(newest[page.header.group] ?? .zero, page.header.floor)
         }
@@ -187,7 +189,7 @@ extension Coverage {
     }
 
     /// Whether other streams cover all recovery points from the horizon on, so that an ended stream
-    /// is not needed from this key on. `responses` caches the costly result by virtual range.
+    /// is not needed from this key on. `cache` keeps the costly result by virtual range.
     func isOutlived(
         _ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer,
         _ responses: inout [KeyRange: Bool]

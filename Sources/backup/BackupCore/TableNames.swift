@@ -45,7 +45,7 @@ extension Archive {
         var creations = creations
         for index in tables.indices {
             let entry = tables[index]
-            // Later names of a table are not of its creation.
+            // Only a table's first name dates from its creation.
             guard let creation = creations.removeValue(forKey: entry.table.id),
                 creation < entry.since, entry.table.swapTime == nil
             else { continue }
@@ -59,14 +59,14 @@ extension Archive {
         }
     }
 
-    /// When the last shard of each table was made.
+    /// For each table, the time at which the last of its initial shards was created.
     var creations: [TableID: Sequencer] {
         var creations: [TableID: Sequencer] = [:]
         for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {
             let table: TableID
             switch event.kind {
             case .created where !event.table.isStream: table = event.table
-            // Replicas come later too, and restored shards are not whole when they are made: neither have this epoch.
+            // Later replicas and restored shards are placed too, but with a higher epoch.
             case .placed(let ownership) where ownership.placement.epoch == Epoch(1):
                 table = StreamKey.table(of: event.range.start)
             default: continue
@@ -120,7 +120,7 @@ extension Archive {
     private func unnamedInStreams(besides known: Set<TableID>, at recoveryPoint: Sequencer)
         -> [Table]
     {
-        /// By table and stream.
+        /// The partitioning of each pair of table and stream.
         var partitionings: [[TableID]: Partitioning] = [:]
         var terms: [TableID: QuorumPolicy] = [:]
         var dropped: Set<[TableID]> = []

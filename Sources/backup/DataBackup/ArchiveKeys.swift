@@ -13,14 +13,14 @@ public struct ArchiveKeys: Sendable {
 
     private var masters: [Master] = []
 
-    /// Nothing is encrypted.
+    /// No keys, which disables encryption.
     public static let none = ArchiveKeys()
 
     private init() {}
 
     public var isEmpty: Bool { masters.isEmpty }
 
-    /// One key of 64 hexadecimal digits per line. Blank lines and `#` comments are ignored.
+    /// Parses one key of 64 hexadecimal digits per line. Blank lines and `#` comments are ignored.
     public init(text: String) throws(DatabaseError) {
         let lines = text.trimmingPrefix("\u{FEFF}")
             .split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
@@ -42,7 +42,7 @@ public struct ArchiveKeys: Sendable {
         }
     }
 
-    /// Without a file nothing is encrypted.
+    /// Reads the keys from `file`. Nil disables encryption.
     public init(file: String?) throws(DatabaseError) {
         guard let file else {
             self = .none
@@ -67,7 +67,7 @@ public struct ArchiveKeys: Sendable {
         isEmpty ? nil : masters.map { HexText.encode($0.secret) }.joined(separator: "\n")
     }
 
-    /// A new line for such a file.
+    /// Returns a new random key, as a line for a key file.
     public static func generate() -> String {
         HexText.encode(SecureRandom.bytes(EncryptedBlock.keyByteCount))
     }
@@ -75,7 +75,7 @@ public struct ArchiveKeys: Sendable {
     /// The id of the key that encrypts, or 0 if there is none.
     var newest: UInt64 { masters.last?.id ?? 0 }
 
-    /// The key of one object; nil when its master key is not here.
+    /// Derives the key of one object from the master key `id`; nil if that is not among these keys.
     func key(_ id: UInt64, salt: Bytes) -> Bytes? {
         masters.last { $0.id == id }.map {
             SecureBytes.authenticationCode(of: salt, key: $0.secret)
@@ -91,7 +91,7 @@ public struct ArchiveKeys: Sendable {
     }
 
     private static let prefixByteCount = 8 + Trailer.saltByteCount
-    /// OpenSSL takes lengths as 32-bit integers.
+    /// The most bytes that `encrypt` accepts, because OpenSSL takes lengths as 32-bit integers.
     private static let blockBytesMax = Int(Int32.max) - 1_024
 
     /// Returns the master key's ID (8 bytes), a salt (32) and the ciphertext, which also

@@ -1,4 +1,4 @@
-// Goes through the changes of several sets in one order.
+// Merges the changes of several sets in order of table, key and sequencer.
 
 import BackupCore
 import KVBase
@@ -49,7 +49,8 @@ struct PartCursor {
 }
 
 extension ChangePart {
-    /// All of its changes come before those of the other. Parts that have a key in common are in no order.
+    /// Whether all changes of this part sort before those of `other`. Parts that share a key have
+    /// no order.
     fileprivate func isInFront(of other: ChangePart) -> Bool {
         if table != other.table { return table < other.table }
         guard let end = range.end else { return false }

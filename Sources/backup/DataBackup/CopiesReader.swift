@@ -17,7 +17,8 @@ public struct CopiesReader {
         /// The readers of ascending key ranges. Finished ones are removed.
         var readers: [StateReader]
         var rows: ArraySlice<RecordChange> = []
-        /// The replica's agreed floor, whose key comes first in the stream. Zero if it has none.
+        /// The replica's anti-entropy floor (see `StreamKey`), whose key comes first in the stream.
+        /// Zero if it has none.
         var floor = Sequencer.zero
 
         mutating func fill() throws(DatabaseError) {
@@ -61,7 +62,8 @@ public struct CopiesReader {
         }
     }
 
-    /// A resumed restore skips records, but needs the floor that precedes them.
+    /// Returns the stream keys to read from the routed key `start` on. A resumed restore skips
+    /// records, but needs the floor that precedes them.
     private static func streamRanges(of table: TableID, from start: Bytes) -> [KeyRange] {
         let floor = StreamKey.ofFloor(table, start)
         let stored = StreamKey.range(table, KeyRange(start: start, end: nil)).start

@@ -1,4 +1,5 @@
-// What the backup holds: from the newest catalogue, and from what later objects say of themselves.
+// Loads and stores the backup's description: the newest catalogue, plus the descriptions in later
+// objects.
 
 import BackupCore
 import KVBase
@@ -89,7 +90,7 @@ extension DataArchive {
         try storeSurely(id.name, try writer.finish(description.take()))
         memory.withLock { $0.catalogue = id.name }
         for old in former.dropLast(Self.cataloguesMax - 1) {
-            // A bucket that refuses one keeps the later ones as well.
+            // A bucket that refuses one deletion would refuse the later ones too.
             guard (try? store.delete(old.name)) != nil else { break }
         }
     }

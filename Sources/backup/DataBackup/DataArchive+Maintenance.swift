@@ -7,10 +7,11 @@ import ShardCore
 import Synchronization
 
 extension DataArchive {
-    /// The approximate size of a fold's parts.
+    /// The approximate size of each part that a compaction (fold) writes.
     private static let partBytes = 32 << 20
 
-    /// Makes up to `count` folds. False if none is due. `deleteSurplus` deletes the folded sets.
+    /// Runs up to `count` compactions (folds), and returns false if none is due. `deleteSurplus`
+    /// later deletes their input sets.
     public func foldStep(
         _ archive: inout Archive, before horizon: Sequencer, count: Int = 1
     ) throws(DatabaseError) -> Bool {
@@ -114,8 +115,8 @@ extension DataArchive {
         return surplus.count - gone.count
     }
 
-    /// Deletions that are in progress when one fails are still added to `gone`. Otherwise the
-    /// catalogue would report their objects as missing.
+    /// Deletes the objects `names`, and adds each to `gone`, even if it was in progress when
+    /// another failed. Otherwise the catalogue would report it as missing.
     private func delete(_ names: [String], of archive: Archive, noting gone: inout Set<String>)
         throws(DatabaseError)
     {
@@ -154,7 +155,7 @@ extension DataArchive {
         if let failure { throw failure }
     }
 
-    /// Parts of folds that were never finished.
+    /// Returns the parts that unfinished compactions left behind.
     private func strays(_ archive: Archive) throws(DatabaseError) -> [String] {
         let listed = try listing()
         let known = archive.names
@@ -165,6 +166,7 @@ extension DataArchive {
         }.map(\.name)
     }
 
-    /// A day in milliseconds, which is longer than any compaction takes.
+    /// The age at which a part without a description counts as abandoned: a day in milliseconds,
+    /// which is longer than any compaction takes.
     private static let foldTimeMax: UInt64 = 86_400_000
 }

@@ -6,24 +6,26 @@ import ObjectStore
 import ShardCore
 
 public struct DataVerification: Sendable {
-    /// Intact objects, and their size.
+    /// The number of intact objects, and their total size.
     public var objects: Int
     public var bytes: UInt64
     /// Objects that are missing or damaged. A restore may not need them.
     public var findings: [(name: String, problem: String)]
     /// The assessment of a restore of the newest state.
     public var assessment: RestoreAssessment
-    /// Why that restore would be incomplete.
+    /// Why a restore of the newest state would be incomplete.
     public var problems: [(name: String, problem: String)]
 }
 
 extension DataArchive {
-    /// A listing is not atomic, so one of a backup that is being written can show a false break.
+    /// How often the backup is listed before a break is believed. A listing is not atomic, so one
+    /// of a backup that is being written can show a false break.
     private static let listingsMax = 3
 
-    /// Reads every object that a restore needs, and alternatives to those that are unusable.
+    /// Assesses a restore by reading every object that it needs, and alternatives to those that are
+    /// unusable.
     ///
-    /// `select` may add tables that are known from elsewhere. `goOn` is told the progress in objects,
+    /// `select` may add tables that are known from elsewhere. `progress` gets counts of objects,
     /// and cancels by throwing.
     public func assess(
         at recoveryPoint: Sequencer?,
@@ -54,7 +56,8 @@ extension DataArchive {
             assessment: assessment, problems: assessment.problems)
     }
 
-    /// Also checks the table names, as the restore of a lost cluster does. `now`: milliseconds since 1970.
+    /// Like `verify`, but also checks the table names, as the restore of a lost cluster does. `now`
+    /// is in milliseconds since 1970.
     public func verifyOffline(
         _ metadata: MetadataTables?, now: UInt64,
         _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void

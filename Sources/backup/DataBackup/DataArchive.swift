@@ -12,10 +12,10 @@ public final class DataBackupDestination: Sendable {
     public let store: any ObjectStore
     let keys: ArchiveKeys
     private let clock: @Sendable () -> UInt64
-    /// One shared archive per cluster, because it caches the descriptions that it has read.
+    /// One shared `DataArchive` per cluster, because each caches the descriptions that it has read.
     private let archives = Mutex<[UInt64: DataArchive]>([:])
 
-    /// Takes the values of the settings. A nil `keyFile` disables encryption.
+    /// Opens the destination that the settings name. A nil `keyFile` disables encryption.
     public init(
         _ location: String, credentials: String?, keyFile: String?,
         clock: @escaping @Sendable () -> UInt64
@@ -60,13 +60,13 @@ public final class DataArchive: Sendable {
         /// The descriptions that no catalogue contains yet.
         var pages: [String: StoredPage] = [:]
         var sets: [String: ChangeSet] = [:]
-        /// Name of the newest catalogue that was stored from here.
+        /// The name of the newest catalogue that this process has stored.
         var catalogue = ""
     }
 
     public let store: any ObjectStore
     let encryption: ObjectEncryption
-    /// Milliseconds since 1970, for names of objects.
+    /// Returns the time for the names of new objects, in milliseconds since 1970.
     let clock: @Sendable () -> UInt64
     let memory = Mutex(Memory())
     var knownDamage: Set<String> { memory.withLock { $0.damaged } }

@@ -11,8 +11,9 @@ public struct GapSkippingReader {
     private var rollback: CollectionRollback
     private var versions: VersionReader
 
-    /// Reads all of the shard once, which also finds any damaged object before a record depends on it.
-    /// `plan`: of the whole shard, skipping gaps. `start`: the first routed key to return. `poll` cancels by throwing.
+    /// Reads all of the shard once, which also finds any damaged object before a record depends on
+    /// it. `plan` covers the whole shard, skipping gaps. `start` is the first routed key to return.
+    /// `poll` cancels by throwing.
     public init(
         _ archive: DataArchive, _ plan: RestorePlan, _ shardBreak: ShardBreak, from start: Bytes,
         poll: () throws(DatabaseError) -> Void

@@ -9,11 +9,12 @@ import ValueCore
 public struct NameCheck {
     public enum Verdict: Equatable {
         case consistent
-        /// Its creation, or the conversion of a hash, had not finished. It is not restored.
+        /// The table's creation, or its conversion from a hash, had not finished. It is not
+        /// restored.
         case unfinished
-        /// Only `_keys` has its name.
+        /// The catalog lacks the table's name, but `_keys` has it.
         case claimed(String)
-        /// It can be restored only as `recovered-ID`.
+        /// The table can be restored only as `recovered-ID`.
         case nameless(problem: String)
     }
 
@@ -21,10 +22,12 @@ public struct NameCheck {
     private let names: Set<String>
     private let named: Set<TableID>
     private var claims: [TableID: String] = [:]
-    /// Table names that hold a string or an inline hash, so that no table could claim them.
+    /// The table names that `_keys` has as a string or an inline hash, so that no table can have
+    /// them.
     private var values: Set<String> = []
 
-    /// Reads `keyspace`, the plan for `_keys`. `now`: milliseconds since 1970. `goOn` cancels by throwing.
+    /// Reads `_keys` by the plan `keyspace`. `now` is in milliseconds since 1970. `poll` cancels by
+    /// throwing.
     public init(
         _ assessment: RestoreAssessment, keyspace: RestorePlan?, in archive: DataArchive,
         now: UInt64,
@@ -71,7 +74,8 @@ public struct NameCheck {
         return isEmpty ? .consistent : .nameless(problem: "\(text); it \(remedy)")
     }
 
-    /// A claim can be the only trace of a table that is newer than the catalog and the metadata.
+    /// Returns the tables that only `_keys` names. That can be the only trace of a table that is
+    /// newer than the catalog and the metadata.
     public func vanishedTables(_ metadata: MetadataTables?) -> [(name: String, problem: String)] {
         let lastNamed = named.max() ?? .none
         let events = assessment.archive.sets.flatMap(\.runs).flatMap(\.events)

@@ -7,7 +7,8 @@ import ObjectStore
 import Synchronization
 
 struct ObjectChecks {
-    /// Objects in memory at once. Pages and parts have up to 32 MiB, the others mostly a few KiB.
+    /// How many objects are in memory at once. Pages and parts have up to 32 MiB, the others mostly
+    /// a few KiB.
     private static let largeAtOnce = 4
     private static let smallAtOnce = 16
 
@@ -17,12 +18,13 @@ struct ObjectChecks {
     private(set) var bytes: UInt64 = 0
     /// By name, why an existing object cannot be used.
     private(set) var problems: [String: String] = [:]
-    /// These, and the objects that were deleted after they were listed.
+    /// The objects in `problems`, and those that were deleted after they were listed.
     private(set) var unusable: Set<String> = []
 
     init(_ archive: DataArchive) { self.archive = archive }
 
-    /// Skips objects that were read before. Throws if the store fails rather than an object.
+    /// Reads and checks the objects `names`, except those read before. Throws if the store fails
+    /// rather than an object.
     mutating func read(
         _ names: [String], _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
@@ -60,7 +62,7 @@ struct ObjectChecks {
         }
     }
 
-    /// Returns the object's size.
+    /// Reads and checks a whole object, and returns its size.
     private static func check(_ name: String, in archive: DataArchive) throws(DatabaseError)
         -> UInt64
     {

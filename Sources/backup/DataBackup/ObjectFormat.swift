@@ -66,7 +66,8 @@ struct Trailer: Hashable {
         return writer.take()
     }
 
-    /// `tail` is the end of the object, and must include the trailer if the object is long enough.
+    /// Decodes the trailer from `tail`, the end of the object, which must include it if the object
+    /// is long enough.
     init(_ tail: Bytes, named name: String) throws(DatabaseError) {
         func damaged(_ what: String) -> DatabaseError { StoredObject.damaged(name, what) }
         guard tail.count >= 16 else {
@@ -131,7 +132,7 @@ struct Trailer: Hashable {
     }
 
     private static let objectBytesMax: UInt64 = 1 << 40
-    /// A damaged length must not exhaust the memory.
+    /// The size limit of a table of contents, so that a damaged length cannot exhaust the memory.
     private static let contentsBytesMax: UInt64 = 4 << 30
 }
 
@@ -176,7 +177,7 @@ extension BlockLocation {
 
 /// Compresses and, if there is a key, encrypts the blocks of an object, and reverses that.
 struct BlockCipher {
-    /// Nil: nothing is encrypted.
+    /// The object's key; nil if it is not encrypted.
     private let key: Bytes?
     private let bound: Bytes
 
@@ -197,7 +198,7 @@ struct BlockCipher {
         return EncryptedBlock.seal(packed, key: key, number: number, bound: bound)
     }
 
-    /// Nil when it is damaged.
+    /// Decrypts and decompresses a block. Returns nil if it is damaged.
     func open(_ stored: Bytes, number: UInt32, plainBytes: Int) -> Bytes? {
         var packed = stored
         if let key {

@@ -1,4 +1,4 @@
-// Names of objects: none is ever used twice.
+// The names of backup objects, which are never reused.
 
 import KVBase
 import Threads
@@ -15,7 +15,7 @@ public struct ObjectID: Hashable, Sendable {
         case fold = 3
         /// The compacted changes of one table.
         case part = 4
-        /// What the whole backup holds.
+        /// The description of the whole backup.
         case catalogue = 5
 
         var letter: Character {
@@ -49,7 +49,7 @@ public struct ObjectID: Hashable, Sendable {
 
     static func prefix(of cluster: UInt64) -> String { "\(hex(cluster))-" }
 
-    /// Nil when it is not the name of an object.
+    /// Parses an object's name; nil for any other text.
     public init?(_ name: String) {
         let fields = name.split(separator: "-", omittingEmptySubsequences: false)
         guard fields.count == 4, let cluster = UInt64(hex: fields[0]),

@@ -4,8 +4,9 @@ import BackupCore
 import KVBase
 import ShardCore
 
-/// An object has the lowest version that covers what it holds or describes, so that an older reader reports it as
-/// newer instead of misreading it. The raw value is its magic number.
+/// The format version of a backup object, whose raw value is its magic number. An object has the
+/// lowest version that covers what it holds or describes, so that an older reader reports it as
+/// newer instead of misreading it.
 enum ObjectVersion: UInt64, Comparable {
     case tables = 0x3130_4154_4144_4B52  // "RKDATA01"
     /// Adds the streams of quorum tables.

@@ -1,4 +1,4 @@
-// Puts an object together in memory.
+// Builds a backup object in memory.
 
 import BackupCore
 import Checksum
@@ -43,7 +43,7 @@ struct ObjectWriter {
     /// The approximate size of the object so far.
     var byteCount: Int { output.count + block.count }
 
-    /// Precondition: in order of table, key and sequencer.
+    /// Appends a row. Precondition: rows are added in order of table, key and sequencer.
     mutating func add(_ change: ChangeList.Change) throws(DatabaseError) {
         if parts.last?.table != change.table {
             try endPart()
@@ -82,7 +82,7 @@ struct ObjectWriter {
     /// Ends the rows, which completes their parts.
     mutating func endRows() throws(DatabaseError) { try endPart() }
 
-    /// The object. Precondition: the rows were ended.
+    /// Returns the encoded object. Precondition: `endRows` was called after the last row.
     mutating func finish(_ description: Bytes) throws(DatabaseError) -> Bytes {
         precondition(blockRows == 0)
         var contents = ByteWriter()

@@ -25,7 +25,8 @@ public struct PageWriter {
     public var byteCount: Int { object.byteCount }
     public var records: UInt64 { digest.records }
 
-    /// Precondition: keys ascend, and there are no tombstones. `body` starts with the flags byte.
+    /// Appends a record, whose `body` starts with the flags byte. Precondition: keys ascend, and
+    /// there are no tombstones.
     public mutating func add(
         _ routedKey: UnsafeRawBufferPointer, _ sequencer: Sequencer, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {

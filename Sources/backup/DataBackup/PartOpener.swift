@@ -5,13 +5,14 @@ import KVBase
 import ObjectStore
 
 final class PartOpener {
-    /// Bytes per request, and so per open object.
+    /// The number of bytes fetched by one request, and so held for each open object.
     static let fetchBytes = 1 << 20
-    /// Objects that are open before the merge needs them: one for each set of a fold.
+    /// The most objects that are opened before the merge needs them: one for each set of a
+    /// compaction.
     private static let aheadMax = 64
 
     let archive: DataArchive
-    /// Roughly in the order in which the merge needs them.
+    /// The objects not opened yet, roughly in the order in which the merge needs them.
     private var upcoming: ArraySlice<String>
     private var requested: Set<String> = []
     private var opened: [String: Result<StoredObject, DatabaseError>] = [:]

@@ -30,8 +30,8 @@ struct PartUploads {
         }
     }
 
-    /// After a failure: nothing refers to these parts, and a full destination needs the space. What
-    /// stays is deleted a day later.
+    /// Deletes the uploaded parts after a failure, since nothing refers to them and a full
+    /// destination needs the space. Any that remain are deleted a day later.
     func discard() {
         let store = archive.store
         try? store.pool.forEach(sent) { (name) throws(DatabaseError) in

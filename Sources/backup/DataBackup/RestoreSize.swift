@@ -29,9 +29,10 @@ public struct RestoreSize {
 
     /// The most objects that are sampled, since each costs a request to the store.
     private static let samplesMax = 16
-    /// Two lengths precede the record's header.
+    /// The bytes of a row that are neither key nor value: two lengths and the record's header.
     private static let rowOverhead = 8 + StorageLayout.recordHeaderByteCount
-    /// A stream's rows also have the change's sequencer, and five more bytes of key.
+    /// The overhead of a quorum replica's row, which also has the change's sequencer and five more
+    /// bytes of key.
     private static let streamRowOverhead = rowOverhead + Sequencer.byteCount + 5
 
     private var extents: [Extent] = []
@@ -76,7 +77,8 @@ public struct RestoreSize {
         extents[index].ranges.append(range)
     }
 
-    /// Extents at equal distances in the sequence of all rows, each with the number of such extents that it stands for.
+    /// A sample of extents at equal distances in the sequence of all rows, each with the number of
+    /// such extents that it represents.
     private var sample: [(extent: Extent, weight: Double)] {
         guard extents.count > Self.samplesMax else { return extents.map { ($0, 1) } }
         let step = extents.reduce(0.0) { $0 + Double($1.rows) } / Double(Self.samplesMax)

@@ -32,7 +32,7 @@ struct RowCursor {
         self.table = table
     }
 
-    /// In order of table, key and sequencer; nil at the end.
+    /// Returns the next row in order of table, key and sequencer; nil at the end.
     mutating func next() throws(DatabaseError) -> RecordChange? {
         var found: RecordChange?
         _ = try read { row in
@@ -62,7 +62,7 @@ struct RowCursor {
         let first = indexes.lowerBound
         table = object.blocks[first].table
         var end = first + 1
-        // As they are in memory: some records are a tenth of it in the store.
+        // Count the uncompressed size, which can be ten times the stored one.
         var bytes = Int(object.blocks[first].plainBytes)
         while end < indexes.upperBound, object.blocks[end].table == table {
             bytes += Int(object.blocks[end].plainBytes)

@@ -15,7 +15,8 @@ public final class SourceBackup: Sendable {
     private let credentials = SharedCredentials()
     private let ownsStore: Bool
 
-    /// Does no I/O. The credentials and keys of `own` are never used for a location from a request.
+    /// Prepares to read `source`, without any I/O. `own` is the daemon's own destination, whose
+    /// credentials and keys are never used for a location from a request.
     public init(_ source: RestoreSource, own: DataBackupDestination?) throws(DatabaseError) {
         ownsStore = !source.location.isEmpty
         guard ownsStore else {
@@ -34,7 +35,7 @@ public final class SourceBackup: Sendable {
 
     public var currentCredentials: RestoreSource.Credentials { credentials.value.withLock { $0 } }
 
-    /// Takes effect when the store rejects the previous ones.
+    /// Sets new credentials, which take effect when the store rejects the previous ones.
     public func renew(_ renewed: RestoreSource.Credentials) {
         credentials.value.withLock { $0 = renewed }
     }

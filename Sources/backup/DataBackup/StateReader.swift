@@ -16,13 +16,14 @@ public struct StateReader {
     private let plan: RestorePlan
     private let bytesMax: Int
     private var merge = StateMerge([])
-    /// Keys of the pass under way; nil before the first.
+    /// The key range of the current pass; nil before the first.
     private var pass: KeyRange?
     /// The index of the plan's next piece, and the rows of the previous one.
     private var piece = 0
     private var rows: RowCursor?
     private var isDone = false
-    /// Merged but not returned yet: all changes between two records of pages come at once.
+    /// Records that are merged but not returned yet, since all changes between two records of a
+    /// page are merged at once.
     private var surplus: ArraySlice<RecordChange> = []
 
     public init(_ archive: DataArchive, _ plan: RestorePlan) {

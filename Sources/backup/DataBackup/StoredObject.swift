@@ -1,4 +1,4 @@
-// An object of which the description is read, and rows by ranges of keys.
+// Reads a backup object: its description first, and then rows by key range.
 
 import BackupCore
 import Checksum
@@ -6,7 +6,7 @@ import KVBase
 import ObjectStore
 
 struct StoredObject: Sendable {
-    /// Where its bytes come from.
+    /// Fetches a part of the object's bytes.
     typealias Source = @Sendable (ObjectPart) throws(DatabaseError) -> Bytes
 
     let id: ObjectID
@@ -162,7 +162,7 @@ struct StoredObject: Sendable {
     }
 
     static func damaged(_ name: String, _ what: String) -> DatabaseError {
-        // The fault says that it was read, and what was read is wrong.
+        // The fault `.damaged` means that the read succeeded, but returned wrong bytes.
         DatabaseError(.damaged, "the object \(name) of the data backup is damaged: \(what)")
     }
 }

@@ -1,4 +1,4 @@
-// A backup at its destination: writing, reading back, and the states that it leads to.
+// Writes and reads the objects of a metadata backup, and rebuilds states from them.
 
 import DataBackup
 import KVBase
@@ -8,9 +8,9 @@ import ObjectStore
 public struct BackupState: Hashable, Sendable {
     public var cluster: UInt64
     public var revision: Revision
-    /// Wall clock of the revision in milliseconds since 1970.
+    /// The wall-clock time of the revision, in milliseconds since 1970.
     public var at: UInt64
-    /// In order of key; without leases.
+    /// The records in key order, without leases.
     public var records: [MetadataRecord]
     /// The unusable objects on the shortest path to this state, which was built from others.
     public var findings: [BackupFinding] = []
@@ -18,7 +18,7 @@ public struct BackupState: Hashable, Sendable {
     public var doubt: String?
 }
 
-/// How far the storing of a snapshot has come.
+/// The progress of storing a metadata snapshot.
 public enum BackupProgress: Hashable, Sendable {
     case encoding(records: Int, of: Int)
     case storing(bytes: Int, of: Int)
@@ -28,7 +28,7 @@ public enum BackupProgress: Hashable, Sendable {
 public struct BackupArchive: Sendable {
     public let destination: any ObjectStore
     let keys: ArchiveKeys
-    /// How often a read starts over, since objects may be deleted while they are read.
+    /// The most attempts of a read, which starts over if objects are deleted while it runs.
     static let attemptsMax = 3
     /// The largest difference between the clocks of two healthy machines, in milliseconds.
     private static let clockDifferenceMax: UInt64 = 60_000
@@ -70,7 +70,7 @@ public struct BackupArchive: Sendable {
         try BackupObject(try destination.get(name.text), named: name, keys: keys)
     }
 
-    /// The first of these objects that is not damaged.
+    /// Reads and returns the first of these objects that is not damaged.
     func firstSound(of names: [BackupName]) throws(DatabaseError) -> BackupObject? {
         for name in names {
             do throws(DatabaseError) {
@@ -82,7 +82,7 @@ public struct BackupArchive: Sendable {
         return nil
     }
 
-    /// The state at `revision`. `progress` counts the objects on the way to it, here and below.
+    /// Returns the state at `revision`. `progress` counts the objects that are read.
     public func state(
         at revision: Revision, progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> BackupState {
@@ -116,7 +116,7 @@ public struct BackupArchive: Sendable {
                 + spans.map { "\($0.lowerBound) to \($0.upperBound)" }.joined(separator: ", ")
     }
 
-    /// The newest revision of a time, and why it may be a later one.
+    /// Returns the newest revision at `time`, with a warning if a fast clock makes that ambiguous.
     private func newest(
         asOf time: UInt64, now: UInt64, in catalog: BackupCatalog
     ) throws(DatabaseError) -> (revision: Revision, doubt: String?) {
@@ -203,7 +203,7 @@ public struct BackupArchive: Sendable {
         }
         var state = BackupState(
             cluster: first.cluster, revision: first.name.to, at: first.name.at, records: records)
-        // Look-up and sorting at the end; never walked in its own order.
+        // The order of these dictionaries is never used; the result is sorted.
         var changed: [Bytes: MetadataRecord?] = [:]
         var known: [Bytes: Revision] = [:]
         for record in records { known[record.key] = record.createRevision }

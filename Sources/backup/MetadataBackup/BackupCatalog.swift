@@ -6,7 +6,7 @@ import KVBase
 public struct BackupCatalog: Hashable, Sendable {
     /// The backup objects, sorted by revision.
     public let objects: [BackupName]
-    /// Names that are not those of objects.
+    /// The listed names that are not those of backup objects.
     public let strangers: [String]
 
     public init(listing: [String]) {
@@ -68,7 +68,7 @@ public struct BackupCatalog: Hashable, Sendable {
     func holes(between spans: [ClosedRange<Revision>]) -> [ClosedRange<Revision>] {
         var holes: [ClosedRange<Revision>] = []
         guard let last = objects.last else { return holes }
-        // A log that leads over the first snapshot is not missed in front of it.
+        // A log that spans the first snapshot does not make the revisions before it a hole.
         let start = spans.first?.lowerBound ?? last.to.next()
         if let from = objects.filter({ $0.to < start }).map(\.from).min() {
             holes.append(from...Revision(start.rawValue - 1))
@@ -80,8 +80,8 @@ public struct BackupCatalog: Hashable, Sendable {
         return holes
     }
 
-    /// The objects that lead to `revision`: a snapshot at or below it, the nearest, then logs without
-    /// a gap. Nil when there are none.
+    /// Returns the objects that restore `revision`: the nearest snapshot at or below it, then logs
+    /// without a gap. Nil if there are none.
     public func path(to revision: Revision) -> [BackupName]? {
         // If the nearest snapshot does not lead there, no older one does.
         guard let snapshot = snapshots.last(where: { $0.to <= revision }) else { return nil }

@@ -5,13 +5,15 @@ import Glibc
 import KVBase
 import ObjectStore
 
-/// The backups at the value of `backup.destination` (both), `backup.to` or `data-backup.to`.
+/// The locations of the metadata and data backups at a destination. `backup.destination` holds
+/// both, and `backup.to` or `data-backup.to` one.
 public struct BackupLocations: Hashable, Sendable {
     public var metadata: String?
     public var data: String?
 
-    /// Only lists objects. A location without any backup counts as an empty metadata backup, and one
-    /// that has lost half of a `BackupLayout` still has both, so that reading them reports the loss.
+    /// Finds the backups at `location` by listing objects. A location without any backup counts as
+    /// an empty metadata backup, and one that has lost half of a `BackupLayout` still has both, so
+    /// that reading them reports the loss.
     public init(at location: String, credentials: String?) throws(DatabaseError) {
         // Each new store may run a credential_process.
         var stores: [String: any ObjectStore] = [:]

@@ -13,7 +13,8 @@ struct BackupMerge: Sendable {
 
     /// The runs of logs to merge. Each is sorted, has no gap, and lies between two snapshots.
     private var runs: [[BackupName]]
-    /// Logs of the first run whose events are here, and those that another one holds as well.
+    /// The logs of the first run whose events are in `events`, and those that another log fully
+    /// contains.
     private var taken: [BackupName] = []
     private var covered: [BackupName] = []
     private var events: [BackupEvent] = []
@@ -85,7 +86,7 @@ struct BackupMerge: Sendable {
             merged = object.name
         }
         if let merged { covered += taken.filter { $0 != merged } }
-        // The last one goes first.
+        // They are deleted from the end, so the newest goes first.
         deletions = covered.sorted { $0.to < $1.to }
         (taken, covered, events, bytes) = ([], [], [], 0)
     }

@@ -17,7 +17,7 @@ import KVBase
 /// The parsed name of an object, which suffices to plan a restore from a listing alone.
 public struct BackupName: Hashable, Comparable, Sendable {
     public enum Kind: UInt8, Sendable {
-        /// Everything at revision `to`; `from` equals it.
+        /// All records at revision `to`, which `from` equals.
         case snapshot = 1
         /// Every change of the revisions `from...to`; `from` follows the `to` of the log before.
         case log = 2
@@ -44,11 +44,12 @@ public struct BackupName: Hashable, Comparable, Sendable {
         self.at = at
     }
 
-    /// Names and events with a higher revision or time (the year 10889) are invalid, so that
-    /// arithmetic on valid ones cannot overflow.
+    /// The highest valid revision or time (the year 10889) in names and events, so that arithmetic
+    /// on them cannot overflow.
     static let numberMax: UInt64 = 1 << 48
 
-    /// `snapshot-R-AT.rkb` and `log-FROM-TO-AT.rkb`, each number in 16 hexadecimal digits.
+    /// The object's name: `snapshot-R-AT.rkb` or `log-FROM-TO-AT.rkb`, with each number in 16
+    /// hexadecimal digits.
     public var text: String {
         switch kind {
         case .snapshot: "snapshot-\(hex(to.rawValue))-\(hex(at)).rkb"
@@ -60,7 +61,7 @@ public struct BackupName: Hashable, Comparable, Sendable {
     /// The start of messages about this object.
     var subject: String { "backup object \(text)" }
 
-    /// Nil when it is not the name of an object.
+    /// Parses an object's name; nil for any other text.
     public init?(_ text: String) {
         guard text.hasSuffix(".rkb") else { return nil }
         let parts = text.dropLast(4).split(separator: "-", omittingEmptySubsequences: false)
@@ -76,7 +77,8 @@ public struct BackupName: Hashable, Comparable, Sendable {
         }
     }
 
-    /// By the last revision; at the same one a snapshot comes after the log that leads to it.
+    /// Orders by the last revision. At the same one, a snapshot comes after the log that leads to
+    /// it.
     public static func < (left: BackupName, right: BackupName) -> Bool {
         (left.to, right.kind.rawValue, left.from) < (right.to, left.kind.rawValue, right.from)
     }
@@ -85,7 +87,7 @@ public struct BackupName: Hashable, Comparable, Sendable {
 /// A revision with the time it was made, as a log object holds it.
 public struct BackupEvent: Hashable, Sendable {
     public var revision: Revision
-    /// Wall clock in milliseconds since 1970.
+    /// The wall-clock time of the revision, in milliseconds since 1970.
     public var at: UInt64
     public var changes: [MetadataChange]
 
@@ -96,7 +98,7 @@ public struct BackupEvent: Hashable, Sendable {
     }
 }
 
-/// An object with its contents.
+/// A decoded object of a metadata backup: a snapshot or a log.
 public struct BackupObject: Hashable, Sendable {
     public enum Contents: Hashable, Sendable {
         case snapshot([MetadataRecord])
@@ -107,7 +109,8 @@ public struct BackupObject: Hashable, Sendable {
     static let headerByteCount = 57
     private static let magic: UInt64 = 0x3130_504B_4242_4B52  // "RKBBKP01"
     private static let encryptedMagic: UInt64 = 0x3230_504B_4242_4B52  // "RKBBKP02"
-    /// More than any snapshot of a metadata store: a damaged length must not exhaust the memory.
+    /// The size limit of a decompressed body. It exceeds any metadata snapshot, and keeps a damaged
+    /// length from exhausting the memory.
     static let bodyBytesMax: UInt64 = 16 << 30
     /// The number of records between two progress reports.
     private static let recordsPerStep = 4_096
@@ -124,7 +127,8 @@ public struct BackupObject: Hashable, Sendable {
         self.contents = contents
     }
 
-    /// `progress`: how many records of a snapshot were taken in.
+    /// Returns the object's stored bytes. `progress` gets the number of a snapshot's records
+    /// encoded so far.
     public func encoded(keys: ArchiveKeys = .none, progress: (Int) -> Void = { _ in })
         throws(DatabaseError) -> Bytes
     {

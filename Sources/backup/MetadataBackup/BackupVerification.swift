@@ -3,7 +3,8 @@
 import KVBase
 import ObjectStore
 
-/// A problem with one object or with some revisions. Its text continues after the name.
+/// A problem with one object or with some revisions. `problem` is a predicate that follows `name`
+/// in a sentence.
 public struct BackupFinding: Hashable, Sendable {
     public var name: String
     public var problem: String
@@ -25,17 +26,17 @@ public struct BackupFinding: Hashable, Sendable {
     }
 }
 
-/// What a verification read.
+/// The result of verifying a metadata backup.
 public struct BackupVerification: Sendable {
     public var objects = 0
     public var bytes: UInt64 = 0
     public var findings: [BackupFinding] = []
-    /// Revisions that can be restored from sound objects.
+    /// The revisions that can be restored from intact objects.
     public var spans: [ClosedRange<Revision>] = []
     /// The revisions that the backup itself records as lost before they were stored.
     public var gaps: [ClosedRange<Revision>] = []
 
-    /// One line, such as `12 objects: all sound`, or else the first problem.
+    /// A one-line result, such as `12 objects: all intact`, or else the first problem.
     public var summary: Result<String, DatabaseError> {
         guard !spans.isEmpty else {
             return .failure(DatabaseError(.storageFailed, "nothing can be restored"))
@@ -49,7 +50,8 @@ public struct BackupVerification: Sendable {
 }
 
 extension BackupArchive {
-    /// Reads every object and names what is damaged and what is missing. `progress` counts objects, and may end it.
+    /// Reads every object, and reports what is damaged or missing. `progress` counts objects, and
+    /// cancels by throwing.
     public func verify(
         progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void = { _, _ in }
     ) throws(DatabaseError) -> BackupVerification {
@@ -88,7 +90,7 @@ extension BackupArchive {
                 cluster = object.cluster
                 gapStarts[name.to] = object.gapFrom ?? gapStarts[name.to]
             } catch {
-                // One that cannot be had at present, or may not be read, is not damaged.
+                // An object that is unavailable or forbidden is not damaged.
                 guard error.code == .storageFailed else { throw error }
                 result.findings.append(BackupFinding(name, error))
                 unsound.insert(name)

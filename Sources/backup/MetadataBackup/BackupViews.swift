@@ -68,10 +68,10 @@ extension BackupVerificationView {
 public enum BackupPoint: Hashable, Sendable {
     case newest
     case revision(Revision)
-    /// Milliseconds since 1970.
+    /// A time in milliseconds since 1970.
     case time(UInt64)
 
-    /// `newest`, `revision:N` or `time:MILLISECONDS`, as tools send it.
+    /// Parses `newest`, `revision:N` or `time:MILLISECONDS`, as tools send it.
     public init?(_ text: String) {
         let parts = text.split(separator: ":", maxSplits: 1)
         switch (parts.first, parts.count > 1 ? UInt64(parts[1]) : nil) {
@@ -92,7 +92,8 @@ public enum BackupPoint: Hashable, Sendable {
 }
 
 extension BackupArchive {
-    /// `now`: the wall clock in milliseconds since 1970.
+    /// Returns the state at `recoveryPoint`. `now` is the wall-clock time in milliseconds since
+    /// 1970.
     public func state(
         at recoveryPoint: BackupPoint, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }

@@ -12,15 +12,15 @@ public struct BackupSettings: Hashable, Sendable {
     public var logsMax = 2_000
     /// The retention period, in milliseconds.
     public var keep: UInt64 = 7 * 86_400_000
-    /// Changes held while the destination does not take them; beyond it they are dropped, and a
-    /// snapshot closes the gap.
+    /// The most changes that are buffered while the destination is unavailable. Beyond it they are
+    /// dropped, and a snapshot closes the gap.
     public var changesHeldMax = 200_000
 
     public init() {}
 }
 
 public struct BackupWriter: Sendable {
-    /// What an operator wants to know.
+    /// The progress of the metadata backup, as shown to operators.
     public struct Status: Hashable, Sendable {
         /// The newest revision in the backup, and its time in milliseconds since 1970.
         public var revision: Revision = .none
@@ -31,7 +31,7 @@ public struct BackupWriter: Sendable {
         public var objects: UInt64 = 0
         public var bytes: UInt64 = 0
         public var failures: UInt64 = 0
-        /// Why the last attempt failed; nil when it did not.
+        /// Why the last access to the destination failed; nil if it succeeded.
         public var problem: String?
 
         public init() {}
@@ -52,7 +52,8 @@ public struct BackupWriter: Sendable {
     private var isReady = false
     /// The wall-clock time at which retention last ran.
     private var prunedAt: UInt64 = 0
-    /// The newest object then, and how long it has been that.
+    /// The newest object when retention last ran, and for how many milliseconds it had been the
+    /// newest.
     private var newest: (name: BackupName, idle: UInt64)?
     private var merge: BackupMerge?
     /// Logs up to this revision have been merged.
@@ -86,7 +87,7 @@ public struct BackupWriter: Sendable {
                     "\(writer.archive.destination.description) holds the backup of another cluster "
                         + "(\(hex(sound?.cluster ?? 0)))")
             }
-            // In the place of a damaged one a snapshot is due at once.
+            // If the newest snapshot is damaged, a new one is due at once.
             if sound?.name == last {
                 writer.status.snapshot = last.to
                 writer.status.snapshotAt = last.at
@@ -99,10 +100,10 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// Takes an event; those that are stored already are ignored.
+    /// Buffers an event for the next log, unless it is already stored.
     public mutating func append(_ event: BackupEvent) {
         guard isReady, event.revision >= next else { return }
-        // Every revision has its event: those in between were lost.
+        // Every revision has an event, so those in between were lost.
         if event.revision > next || changeCount + event.changes.count > settings.changesHeldMax {
             loseEvents(before: event.revision)
         }
@@ -120,7 +121,7 @@ public struct BackupWriter: Sendable {
         hasGap = true
     }
 
-    /// Whether something that happened is not in the backup yet.
+    /// Whether some metadata changes are not in the backup yet.
     public var isBehind: Bool { !isReady || hasGap || hasEvents }
 
     /// Whether a snapshot is due at the wall-clock time `now`. None is if nothing has changed.
@@ -140,7 +141,7 @@ public struct BackupWriter: Sendable {
     /// Whether there is something to store.
     public var hasEvents: Bool { !events.isEmpty }
 
-    /// Stores what waits as one log.
+    /// Stores the buffered events as one log.
     public mutating func flush() throws(DatabaseError) {
         guard !hasGap, let first = events.first, let last = events.last else { return }
         try store(
@@ -154,7 +155,7 @@ public struct BackupWriter: Sendable {
         changeCount = 0
     }
 
-    /// Stores everything as of one revision, taken at the wall clock `at`.
+    /// Stores a snapshot that was taken at the wall-clock time `at`.
     public mutating func store(
         _ snapshot: MetadataSnapshot, at: UInt64, progress: (BackupProgress) -> Void = { _ in }
     ) throws(DatabaseError) {
@@ -222,7 +223,8 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// A clock that jumps ahead ages objects by at most an eighth of the retention period.
+    /// Returns the objects that retention can delete. A clock that jumps ahead ages objects by at
+    /// most an eighth of the retention period.
     private mutating func surplus(
         of catalog: BackupCatalog, since before: UInt64, now: UInt64
     ) -> [BackupName] {

@@ -42,7 +42,7 @@ struct CredentialProcess: Hashable {
         self.words = words
     }
 
-    /// `expiry`: seconds since 1970.
+    /// Runs the process, and returns its keys with their expiry in seconds since 1970.
     func run(abort: HTTPAbort, timeout: Nanoseconds = .seconds(30)) throws(DatabaseError) -> (
         keys: S3Keys, expiry: Int?
     ) {
@@ -103,7 +103,7 @@ struct CredentialProcess: Hashable {
         return (keys, expiry)
     }
 
-    /// Parses RFC 3339.
+    /// Parses an RFC 3339 time into seconds since 1970.
     private static func seconds(_ time: String) -> Int? {
         let zone = time.dropFirst(19).drop { $0 == "." || $0.isNumber }
         let whole = String(time.prefix(19)) + (zone == "Z" ? "+00:00" : String(zone))

@@ -7,9 +7,9 @@ enum CredentialSource: Hashable {
     case keys(S3Keys)
     case process(CredentialProcess)
 
-    /// From `file`; when that is nil from `$CREDENTIALS_DIRECTORY/backup`, the environment's
-    /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the files of the AWS
-    /// tools.
+    /// Finds credentials in `file`. If that is nil, it tries `$CREDENTIALS_DIRECTORY/backup`, the
+    /// environment's AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, and the files
+    /// of the AWS tools.
     static func find(_ file: String?) throws(DatabaseError) -> CredentialSource {
         if let file { return try read(file, profile: profile) }
         if let directory = variable("CREDENTIALS_DIRECTORY"),
@@ -79,7 +79,8 @@ enum CredentialSource: Hashable {
         return .process(process)
     }
 
-    /// The lines `name = value` below each `[NAME]` or `[profile NAME]`; "" for those before the first.
+    /// Parses the lines `name = value` below each `[NAME]` or `[profile NAME]`. Those before the
+    /// first section get the name "".
     private static func profiles(in file: String) throws(DatabaseError) -> [String: [String:
         String]]
     {

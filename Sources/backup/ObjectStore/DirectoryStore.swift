@@ -80,7 +80,7 @@ public final class DirectoryStore: ObjectStore {
         return bytes
     }
 
-    /// The whole of a file.
+    /// Reads a whole file.
     public static func read(
         file: String, _ progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) -> Bytes {
@@ -101,7 +101,7 @@ public final class DirectoryStore: ObjectStore {
         }
     }
 
-    /// Omits files that are still being written, which are not objects yet.
+    /// Lists the objects, without files that are still being written.
     public func list() throws(DatabaseError) -> [String] {
         try files().filter { !$0.hasSuffix(Self.partialSuffix) }
     }
@@ -109,7 +109,7 @@ public final class DirectoryStore: ObjectStore {
     public func sweep() throws(DatabaseError) {
         for name in try files() where name.hasSuffix(Self.partialSuffix) {
             var status = stat()
-            // One that is gone was finished meanwhile.
+            // A file that is gone was completed meanwhile.
             guard stat("\(path)/\(name)", &status) == 0,
                 status.st_mtim.tv_sec + Self.abandonedAfter < time(nil)
             else { continue }
@@ -142,7 +142,7 @@ public final class DirectoryStore: ObjectStore {
             }
             errno = 0
         }
-        // A list that a network mount broke off would pass for missing objects.
+        // A listing that a network mount interrupted would look like missing objects.
         guard errno == 0 else { throw Self.failure("read directory \(path)") }
         return names.sorted()
     }
@@ -170,7 +170,7 @@ public final class DirectoryStore: ObjectStore {
         guard fsync(descriptor) == 0 else { throw Self.failure("sync \(path)") }
     }
 
-    /// The error of the system call that just failed.
+    /// Returns the error of the system call that just failed.
     private static func failure(_ what: String) -> DatabaseError {
         DatabaseError(.storageFailed, "\(what): \(String(cString: strerror(errno)))")
     }

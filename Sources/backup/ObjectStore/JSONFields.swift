@@ -7,7 +7,7 @@ import KVBase
 final class JSONFields {
     private let root: UnsafeMutablePointer<json_t>
 
-    /// Nil unless it is a valid object or array.
+    /// Fails unless `document` is a valid JSON object or array.
     init?(_ document: Bytes) {
         guard
             let root = json_loadb(

@@ -1,4 +1,4 @@
-// Named bytes in one place: a directory, or a bucket.
+// The interface to a directory or bucket that stores named objects.
 
 import KVBase
 
@@ -20,7 +20,8 @@ public enum ObjectPart: Hashable, Sendable {
 /// Object names in order, and which of these objects are offline.
 public struct ObjectInventory: Hashable, Sendable {
     public var names: [String]
-    /// In an archive storage class, and unreadable until an operator restores them.
+    /// The objects in an archive storage class, which are unreadable until an operator restores
+    /// them.
     public var archived: Set<String>
 
     public init(names: [String], archived: Set<String> = []) {
@@ -31,7 +32,7 @@ public struct ObjectInventory: Hashable, Sendable {
 
 /// A flat set of immutable objects. Calls block, and may come from several threads at once.
 public protocol ObjectStore: AnyObject, Sendable {
-    /// For messages: a path or a URL, without secrets.
+    /// The store's path or URL for messages, without secrets.
     var description: String { get }
     /// The store's clock at its last response, in seconds since 1970. Nil if it has none.
     var clock: UInt64? { get }
@@ -52,11 +53,12 @@ public protocol ObjectStore: AnyObject, Sendable {
     func list(prefix: String, after name: String) throws(DatabaseError) -> [String]
     /// Like `list`, and finds archived objects, which may take a request for each of them.
     func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory
-    /// No error when there is none of that name.
+    /// Deletes an object. A missing one is no error.
     func delete(_ name: String) throws(DatabaseError)
     /// Removes what interrupted puts left behind, but never the data of a running one.
     func sweep() throws(DatabaseError)
-    /// From another thread: ends the call under way, as far as it can, and refuses later ones.
+    /// Interrupts the running calls as far as possible, and refuses later ones. It is called from
+    /// another thread.
     func abort()
 }
 
@@ -76,7 +78,8 @@ extension ObjectStore {
         let whole = try get(name)
         return Bytes(whole[part.range(in: whole.count)])
     }
-    /// A default argument instead would bypass the store's own method, and list everything.
+    /// Lists every name that begins with `prefix`. A default argument instead of this overload
+    /// would bypass the store's own method, and list everything.
     public func list(prefix: String) throws(DatabaseError) -> [String] {
         try list(prefix: prefix, after: "")
     }

@@ -60,7 +60,7 @@ public final class RequestPool: Sendable {
 private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
     private let request: @Sendable (Int) -> Value
     private let monitor = Monitor()
-    /// Counts free positions in the window.
+    /// Counts the free slots in the window.
     private let room = Semaphore()
     private var unstarted: Range<Int>
     private var start = 0
@@ -74,7 +74,7 @@ private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
 
     func work() { while runNext() {} }
 
-    /// False if no request is left.
+    /// Runs the next request once the window has a free slot. Returns false if none is left.
     @discardableResult
     func runNext() -> Bool {
         room.wait()

@@ -10,16 +10,17 @@ final class S3Client: Sendable {
     /// The status for a range that lies outside the object.
     static let emptyRange = 416
 
-    /// More than any object this product stores.
+    /// The size limit of a response, which exceeds any object that this product stores.
     private static let objectBytesMax = 4 << 30
     /// The first pause before a retry. It doubles, with jitter so that nodes do not retry together.
     private static let pauseMin = Nanoseconds.milliseconds(100)
-    /// No retry starts later than this.
+    /// The time after the first attempt within which retries may start.
     private static let retryTime = Nanoseconds.seconds(15)
     /// The retry limit for an endpoint that has never responded, and so is probably wrong.
     private static let firstRetryTime = Nanoseconds.seconds(4)
-    /// A stalled request is soon sent again, on another connection, and then waits long enough for a
-    /// slow server. The first limit is above the connect timeout, which gets no such second attempt.
+    /// The seconds without progress after which a request counts as stalled. It is soon sent again,
+    /// on another connection, and then waits long enough for a slow server. The first limit is
+    /// above the connect timeout, which gets no such second attempt.
     private static let stallSeconds = (first: 6, second: 60)
     /// An upload gets extra time at this rate: socket buffers and the server's write hide its progress.
     private static let bytesPerSecondMin = 256 << 10
@@ -46,7 +47,8 @@ final class S3Client: Sendable {
 
     func abort() { aborting.abort() }
 
-    /// All requests are idempotent. `read` may reject a successful response, and so cause a retry.
+    /// Sends a request with retries, which is safe because all are idempotent. `read` may reject a
+    /// successful response, and so cause a retry.
     func send<Value>(
         _ request: S3Request, progress: (Int) -> Void = { _ in },
         read: (HTTPResponse) throws(S3Error) -> Value
@@ -117,7 +119,7 @@ final class S3Client: Sendable {
         }
     }
 
-    /// Throws the failure unless there are different keys now.
+    /// Fetches new credentials, and throws `failure` if they are the same as `keys`.
     private func renew(_ keys: S3Keys, after failure: S3Error) throws(S3Error) {
         do throws(DatabaseError) {
             if try credentials.replacing(keys, abort: aborting) != keys { return }
@@ -127,7 +129,7 @@ final class S3Client: Sendable {
         throw failure
     }
 
-    /// False if aborted.
+    /// Sleeps until `end`. Returns false if the client was aborted.
     private func sleep(until end: Instant) -> Bool {
         while !aborting.isAborted, Instant.monotonic < end { usleep(20_000) }
         return !aborting.isAborted

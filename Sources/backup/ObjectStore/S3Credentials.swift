@@ -8,10 +8,11 @@ import Synchronization
 final class S3Credentials: Sendable {
     /// Seconds before expiry at which keys are renewed, or half their lifetime if that is less.
     private static let renewalLead = 300
-    /// Seconds between runs of the process. A bucket may reject thousands of requests in a row.
+    /// The least seconds between runs of the credential process. A bucket may reject thousands of
+    /// requests in a row.
     private static let runInterval = 5
 
-    /// Times are seconds since 1970.
+    /// Keys with the times at which they are renewed and expire, in seconds since 1970.
     private struct Lease {
         var keys: S3Keys
         var renewal = Int.max
@@ -24,10 +25,11 @@ final class S3Credentials: Sendable {
     private let clock: @Sendable () -> Int
     private let lease = Mutex<Lease?>(nil)
     private let isRenewing = Atomic(false)
-    /// Locked during a renewal.
+    /// The last run of the credential process. Its lock is held during a renewal.
     private let lastRun = Mutex<Run?>(nil)
 
-    /// Does not run a process yet: an outage of the identity provider must not keep a daemon from starting.
+    /// Finds the source of credentials, but does not run a process yet: an outage of the identity
+    /// provider must not keep a daemon from starting.
     init(
         clock: @escaping @Sendable () -> Int = { time(nil) },
         find: @escaping @Sendable () throws(DatabaseError) -> CredentialSource

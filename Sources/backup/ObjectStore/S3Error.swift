@@ -14,7 +14,7 @@ struct S3Error: Error {
         case missing
         /// The object is in an archive storage class.
         case archived
-        /// Needs an operator.
+        /// Retrying cannot help; an operator must act.
         case none
     }
 
@@ -34,7 +34,8 @@ struct S3Error: Error {
         self.message = message
     }
 
-    /// Nil for a success. A server that fails after sending status 200 puts the error in the body.
+    /// Classifies a response; nil for a success. A server that fails after sending status 200 puts
+    /// the error in the body.
     init?(_ response: HTTPResponse, from endpoint: String) {
         let status = response.status
         // A part of an object may begin with any bytes, and a whole one with its format's magic number.
@@ -61,7 +62,8 @@ struct S3Error: Error {
         }
     }
 
-    /// Only a missing object is a fault of the stored data.
+    /// Converts the error, with `what` as the failed action. Only a missing object counts as a
+    /// fault of the stored data.
     func failure(_ what: String) -> DatabaseError {
         let code: ErrorCode =
             switch remedy {

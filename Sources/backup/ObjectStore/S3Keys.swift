@@ -20,7 +20,7 @@ public struct S3Keys: Hashable, Sendable {
         try S3Credentials(file: file).current(abort: HTTPAbort())
     }
 
-    /// The access key and the token go into HTTP headers.
+    /// Throws if the access key or token has a control character, since both go into HTTP headers.
     func validated() throws(DatabaseError) -> S3Keys {
         guard (access + (token ?? "")).utf8.allSatisfy({ $0 >= 0x20 }) else {
             throw DatabaseError(

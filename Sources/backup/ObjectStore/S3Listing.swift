@@ -5,7 +5,8 @@ import KVBase
 struct S3Listing {
     struct Entry {
         var key = ""
-        /// The class stays the same while a restored copy is readable.
+        /// Whether the object is in an offline storage class. It stays so while a restored copy is
+        /// readable.
         var hasArchiveClass = false
     }
 
@@ -16,7 +17,7 @@ struct S3Listing {
     ]
 
     private(set) var entries: [Entry] = []
-    /// Nil if the response does not say.
+    /// Whether more pages follow; nil if the response does not say.
     private(set) var isTruncated: Bool?
     private(set) var token: String?
 

@@ -8,9 +8,9 @@ import KVBase
 
 struct S3Request {
     var method: String
-    /// The object; nil for the bucket.
+    /// The object's name; nil for a request on the bucket.
     var name: String?
-    /// Not escaped.
+    /// The query parameters, not yet escaped.
     var query: [String: String] = [:]
     var headers: [HTTPHeader] = []
     var body: Bytes?
@@ -19,7 +19,7 @@ struct S3Request {
     private static let payload = "UNSIGNED-PAYLOAD"
     private static let algorithm = "AWS4-HMAC-SHA256"
 
-    /// `now`: seconds since 1970.
+    /// Returns the signed HTTP request. `now` is in seconds since 1970.
     func signed(with keys: S3Keys, _ settings: S3Store.Settings, now: Int) -> HTTPRequest {
         let time = Self.timestamp(now)
         var headers = headers

@@ -8,18 +8,18 @@ extension S3Store {
         /// `http://host:port` or `https://host`, optionally with a path.
         public let endpoint: String
         public let bucket: String
-        /// In front of every name; empty, or ends with a slash.
+        /// The prefix of every object name, which is empty or ends with a slash.
         public let prefix: String
         public let region: String
-        /// PEM file of the only CAs to trust; nil: the system's.
+        /// The PEM file of the only CAs to trust; nil for the system's.
         public let authorityFile: String?
         let scheme: String
-        /// As in the Host header.
+        /// The value of the Host header.
         let host: String
         /// The bucket's path on that host, without a final slash.
         private let root: String
 
-        /// `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE&addressing=path|virtual`.
+        /// Parses `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE&addressing=path|virtual`.
         init(_ text: String) throws(DatabaseError) {
             let parts = text.dropFirst(5).split(
                 separator: "?", maxSplits: 1, omittingEmptySubsequences: false)
@@ -90,7 +90,7 @@ extension S3Store {
             return options
         }
 
-        /// Each AWS partition has its own domain.
+        /// Returns the S3 endpoint of an AWS region. Each AWS partition has its own domain.
         private static func amazonEndpoint(_ region: String) -> String {
             let domains = [
                 ("cn-", "amazonaws.com.cn"), ("eusc-", "amazonaws.eu"), ("us-iso-", "c2s.ic.gov"),
@@ -101,7 +101,8 @@ extension S3Store {
                 "https://s3.\(region).\(domains.first { region.hasPrefix($0.0) }?.1 ?? "amazonaws.com")"
         }
 
-        /// Other characters could send signed requests to a different host.
+        /// Whether `text` is a plain DNS name. Other characters could send signed requests to a
+        /// different host.
         private static func isHostName(_ text: String) -> Bool {
             text.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { label in
                 !label.isEmpty

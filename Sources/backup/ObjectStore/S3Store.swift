@@ -6,7 +6,8 @@ import HTTPClient
 import KVBase
 
 public final class S3Store: ObjectStore {
-    /// About 1,000 requests a second at 30 ms each, below Amazon's limits for one prefix.
+    /// The most concurrent requests. At 30 ms each that makes about 1,000 a second, below Amazon's
+    /// limits for one prefix.
     static let concurrency = 32
 
     public let pool = RequestPool(width: S3Store.concurrency)
@@ -54,7 +55,8 @@ public final class S3Store: ObjectStore {
         }
     }
 
-    /// A success without an ETag may come from a gateway that has stored nothing.
+    /// Reads an uploaded object back, because a success without an ETag may come from a gateway
+    /// that has stored nothing.
     private func confirm(_ name: String, _ bytes: Bytes) throws(S3Error) {
         do throws(S3Error) {
             if try client.send(S3Request(method: "GET", name: name), read: { $0.body == bytes }) {
@@ -188,8 +190,8 @@ public final class S3Store: ObjectStore {
 
     public func abort() { client.abort() }
 
-    /// Object lock requires a digest. Some stores refuse `x-amz-checksum-...`, so that is only for
-    /// machines whose policy forbids MD5.
+    /// Returns the digest header that object lock requires. Some stores refuse
+    /// `x-amz-checksum-...`, so that is only for machines whose policy forbids MD5.
     private static func digest(of body: Bytes) -> HTTPHeader {
         let md5 = MD5.digest(body)
         var text: Bytes = []

@@ -6,24 +6,24 @@ import KVBase
 /// The outer three levels of a document, which is all that S3's responses need.
 struct XMLElements {
     struct Element {
-        /// The root has depth 0.
+        /// The nesting depth, which is 0 for the root.
         let depth: Int
-        /// Without a namespace prefix.
+        /// The element's name, without a namespace prefix.
         let name: String
         fileprivate var bytes: Bytes = []
         var text: String { String(decoding: bytes, as: UTF8.self) }
     }
 
-    /// In document order, up to the error if there is one.
+    /// The elements in document order, up to the error if there is one.
     let elements: [Element]
-    /// Nil if the document is complete and well-formed.
+    /// The parse error; nil if the document is complete and well-formed.
     let error: String?
 
     var root: String? { elements.first?.name }
 
     subscript(name: String) -> String? { elements.first { $0.name == name }?.text }
 
-    /// Precondition: less than 2 GiB.
+    /// Parses `document`, which must be smaller than 2 GiB.
     init(_ document: ArraySlice<UInt8>) {
         guard let parser = XML_ParserCreate(nil) else {
             (elements, error) = ([], "out of memory")

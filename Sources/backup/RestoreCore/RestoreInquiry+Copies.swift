@@ -1,4 +1,5 @@
-// Restoring a quorum table: of each virtual range what enough of its replicas have stored.
+// Plans the restore of a quorum table, which needs the backups of a read quorum for each virtual
+// range.
 
 import BackupCore
 import ControllerCore
@@ -63,7 +64,8 @@ extension RestoreInquiry {
         return request
     }
 
-    /// Whether the replica's sequencers are ahead of the clock, so that a time says little of it.
+    /// Whether the replica's sequencers are ahead of the clock, so that a recovery point given as a
+    /// time would miss its writes.
     private func isAhead(_ stream: TableID, _ coverage: Coverage) -> Bool {
         guard let recoveryPoint, let clock else { return false }
         return coverage.archive.ahead(of: clock, stream, .all, at: recoveryPoint) != nil

@@ -1,4 +1,4 @@
-// What a restore of a table would read and make, before anything is changed.
+// Plans what a restore of a table would read and create, before anything is changed.
 
 import BackupCore
 import ControllerCore
@@ -7,13 +7,13 @@ import ShardCore
 
 /// An operator's request to restore a table, from which a restore is planned.
 public struct RestoreInquiry: Sendable {
-    /// The uncompressed bytes that the plans read; nil if unknown.
+    /// Estimates the uncompressed bytes that the plans read; nil if unknown.
     public typealias SizeEstimator = @Sendable ([RestorePlan]) -> UInt64?
 
     public var table: String
     /// The recovery point. Nil selects the newest one that each group has stored.
     public var recoveryPoint: Sequencer?
-    /// Replaces `recoveryPoint` with the points just before a flush or drop.
+    /// If set, selects the state just before a flush or drop, instead of `recoveryPoint`.
     public var deletion: DeletionQuery?
     var name: String
     /// The range of user keys to restore.
@@ -24,7 +24,7 @@ public struct RestoreInquiry: Sendable {
     var groups: Int
     /// The current time in nanoseconds since 1970, if the recovery point is given as a time.
     public var clock: UInt64?
-    /// Without it a plan has only the compressed size.
+    /// Estimates the uncompressed size. Without it, a plan has only the compressed size.
     public var estimateSize: SizeEstimator?
 
     public init(
@@ -46,7 +46,8 @@ public struct RestoreInquiry: Sendable {
     /// The smallest shard, in stored bytes. Smaller shards restore no faster.
     private static let shardBytesMin: UInt64 = 16 << 20
 
-    /// Throws `.refused`, with the cause and the nearest recovery points, if data is missing.
+    /// Plans the restore. Throws `.refused`, with the cause and the nearest recovery points, if
+    /// data is missing.
     public func plan(in archive: Archive) throws(DatabaseError) -> RestoreRequest {
         if let deletion {
             let coverage = Coverage(archive)
@@ -148,7 +149,8 @@ public struct RestoreInquiry: Sendable {
     /// table is refused rather than restored without its newest records.
     private static let spreadMax: UInt64 = 60_000_000_000
 
-    /// `spread` is how far the newest recovery points in one shard may differ, in nanoseconds.
+    /// Chooses split keys such that the newest recovery points in one shard differ by at most
+    /// `spread` nanoseconds.
     private func cuts(of plan: RestorePlan, spread: UInt64) -> [Bytes] {
         let shards = min(max(1, groups * Self.shardsPerGroup), Limits.initialShardsMax / 2)
         let target = max(Self.shardBytesMin, plan.bytes / UInt64(shards))
@@ -188,8 +190,8 @@ public struct RestoreInquiry: Sendable {
 
     // MARK: All tables
 
-    /// All tables of a lost cluster in order of ID, and what they lack. An incomplete table is planned up
-    /// to its break, unless the source skips gaps.
+    /// Plans all tables of a lost cluster in order of ID, and lists what they lack. An incomplete
+    /// table is planned up to its break, unless the source skips gaps.
     static func all(
         from source: RestoreSource, _ assessment: RestoreAssessment, at recoveryPoint: Sequencer?,
         groups: Int, estimateSize: SizeEstimator? = nil
@@ -221,7 +223,7 @@ public struct RestoreInquiry: Sendable {
         return (withSets(requests), problems)
     }
 
-    /// Tells each request about the others of its colocated set.
+    /// Adds to each request the names and total size of the tables that are colocated with it.
     private static func withSets(_ requests: [RestoreRequest]) -> [RestoreRequest] {
         // For look-up only.
         let sets = Dictionary(grouping: requests) { $0.source.colocation?.set }.mapValues {

@@ -11,15 +11,16 @@ public struct SitePlan: Sendable {
     public let newest: Sequencer
     /// An intact object, with which nodes test their access.
     public let sample: String?
-    /// The caller's metadata changed the tables' names, which permissions depend on.
+    /// Whether metadata supplied by the caller changed the tables' names, which permissions depend
+    /// on.
     public let usesCallersNames: Bool
     public private(set) var requests: [RestoreRequest]
     public private(set) var problems: [(table: String, problem: String)]
     public private(set) var notes: [String] = []
-    /// What skipping gaps could not bring up to date.
+    /// The collections that a restore across gaps could not bring up to date.
     public private(set) var incompleteCollections: [(table: String, IncompleteCollection)] = []
 
-    /// `recoveryPoint` nil: the latest recovery point of each key range.
+    /// Plans the restore to `recoveryPoint`, or for nil to the latest one of each key range.
     public init(
         _ source: RestoreSource, _ assessment: RestoreAssessment, at recoveryPoint: Sequencer?,
         groups: Int,
@@ -33,7 +34,8 @@ public struct SitePlan: Sendable {
             from: source, assessment, at: recoveryPoint, groups: groups, estimateSize: estimateSize)
     }
 
-    /// `wanted` nil: the only other cluster. `clusters`: those with a backup at `location`.
+    /// Returns the id of the cluster to restore: `wanted`, or for nil the only other cluster.
+    /// `clusters` lists those with a backup at `location`.
     public static func lostCluster(
         wanted: UInt64?, own: UInt64, location: String,
         clusters: () throws(DatabaseError) -> [UInt64]
@@ -78,17 +80,17 @@ public struct SitePlan: Sendable {
                 at: keys.recoveryPoints.isEmpty ? keys.records.recoveryPoint : nil)
     }
 
-    /// For a table whose creation had not finished.
+    /// Leaves out a table whose creation had not finished.
     public mutating func omit(_ table: TableID) { requests.removeAll { $0.source.id == table } }
 
-    /// For a table whose name is only in `_keys`.
+    /// Names a table whose name is known only from `_keys`.
     public mutating func name(_ table: TableID, _ name: String) {
         guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
         (requests[index].name, requests[index].source.name) = (name, name)
         notes.append("table \(name) gets default options, because the backup lacks its own")
     }
 
-    /// For a table whose name is unknown or taken.
+    /// Restores a table as `recovered-ID`, because its name is unknown or taken.
     public mutating func useFallbackName(for table: TableID, because problem: String) {
         guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
         report(problem, about: requests[index].name)

@@ -1,4 +1,4 @@
-// Which build this is.
+// The version and source revision of this build.
 
 import CRevision
 import KVBase

@@ -3,7 +3,7 @@
 import Glibc
 
 public enum ShippedFiles {
-    /// The directory of the running program; nil when the system does not tell.
+    /// The directory of the running program; nil if `/proc/self/exe` cannot be resolved.
     public static var binaries: String? {
         guard let program = realpath("/proc/self/exe", nil) else { return nil }
         defer { free(program) }
@@ -11,8 +11,8 @@ public enum ShippedFiles {
         return path.lastIndex(of: "/").map { String(path[..<$0]) }
     }
 
-    /// Finds the first of `places` in an ancestor of `binaries`: under `/usr` for programs in
-    /// `/usr/bin`, and in the source tree for those built there.
+    /// Finds the first of the relative `paths` in an ancestor of `binaries`: under `/usr` for
+    /// programs in `/usr/bin`, and in the source tree for those built there.
     public static func find(_ places: [String], near binaries: String) -> String? {
         var folder = binaries[...]
         while let slash = folder.lastIndex(of: "/") {

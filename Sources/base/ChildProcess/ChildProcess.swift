@@ -23,15 +23,16 @@ public struct ChildProcess: Sendable {
         }
     }
 
-    /// Except in the foreground, also the ID of its process group, so that a signal can reach its
-    /// children too.
+    /// The child's process ID. Unless it runs in the foreground, this is also its process group, so
+    /// that a signal can reach its children too.
     public let pid: pid_t
     public let output: Int32
-    /// Standard input and standard error; -1 without `pipesAllStreams`.
+    /// The pipes to the child's standard input and standard error; -1 without `pipesAllStreams`.
     public let input: Int32
     public let errors: Int32
 
-    /// `words`: the program, which is looked up in PATH, and its arguments.
+    /// Starts the program `words[0]`, which is looked up in PATH, with the other words as
+    /// arguments.
     public init(
         _ words: [String], pipesAllStreams: Bool = false, isolation: Isolation = .processGroup
     ) throws(DatabaseError) {

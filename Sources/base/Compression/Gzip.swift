@@ -1,10 +1,11 @@
-// The gzip form of a page, by zlib.
+// Gzip compression of a whole buffer, such as an HTTP response.
 
 import CZlib
 import KVBase
 
 public enum Gzip {
-    /// One gzip member; nil when it would not be smaller than the input, or there is no memory.
+    /// Compresses `bytes` into one gzip member. Nil if that would not be smaller, or memory is
+    /// short.
     public static func compress(_ bytes: Bytes) -> Bytes? {
         let compressed = Bytes(unsafeUninitializedCapacity: bytes.count) { output, count in
             count = bytes.withUnsafeBytes {

@@ -3,7 +3,7 @@
 import CZlib
 import KVBase
 
-/// 15 bits of window, and 16 for gzip's framing.
+/// Tells zlib to use a window of 2^15 bytes; adding 16 selects the gzip format.
 private let windowBits: Int32 = 15 + 16
 private let streamBytes = Int32(MemoryLayout<z_stream>.size)
 
@@ -16,7 +16,7 @@ public final class GzipUnpacker: Unpacker {
     public init() {
         stream = .allocate(capacity: 1)
         stream.initialize(to: z_stream())
-        // Without memory every call fails that follows.
+        // If this fails for lack of memory, every later call fails too.
         inflateInit2_(stream, windowBits, ZLIB_VERSION, streamBytes)
     }
 
@@ -29,7 +29,7 @@ public final class GzipUnpacker: Unpacker {
         _ packed: Bytes, from index: inout Int, into plain: inout Bytes
     ) throws(DatabaseError) {
         if isComplete {
-            // Some programs fill up the last block.
+            // Some programs pad the last block with zeros.
             while index < packed.count, packed[index] == 0 { index += 1 }
             guard index < packed.count else { return }
             inflateReset(stream)
@@ -109,7 +109,7 @@ public final class GzipPacker: Packer {
             guard status == Z_OK || status == Z_STREAM_END || status == Z_BUF_ERROR else {
                 throw DatabaseError(.storageFailed, "gzip failed with zlib error \(status)")
             }
-            // A full buffer may have left something inside.
+            // If the output buffer was filled, zlib may hold more output.
         } while stream.pointee.avail_out == 0
     }
 }

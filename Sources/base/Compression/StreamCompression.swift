@@ -1,8 +1,8 @@
-// Compression of what is too large for memory: a stream goes through piece by piece.
+// Incremental compression, for data that does not fit in memory.
 
 import KVBase
 
-/// Decompresses one stream. Not for more than one thread.
+/// Decompresses one stream incrementally. It is not thread-safe.
 public protocol Unpacker: AnyObject {
     /// Decompresses `packed` from offset `index`, and advances that past the input used. Appends at
     /// most `unpackedPieceBytes` to `plain`, however little input that takes.
@@ -17,7 +17,7 @@ public protocol Unpacker: AnyObject {
     var isComplete: Bool { get }
 }
 
-/// Compresses one stream. Not for more than one thread.
+/// Compresses one stream incrementally. It is not thread-safe.
 public protocol Packer: AnyObject {
     func pack(_ plain: Bytes, into packed: inout Bytes) throws(DatabaseError)
 

@@ -3,14 +3,15 @@
 import CZstd
 import KVBase
 
-/// One zstd frame per call.
+/// Compresses and decompresses whole buffers, each as one zstd frame.
 public enum Zstd {
-    /// zstd's own default: a snapshot of a million shards takes well under a second.
+    /// The default compression level of zstd, at which a snapshot of a million shards takes well
+    /// under a second.
     public static let levelDefault: Int32 = 3
     /// The level for compression that runs while requests are served.
     public static let levelFast: Int32 = 1
 
-    /// Fails only when there is no memory.
+    /// Compresses `bytes` into one frame. It fails only for lack of memory.
     public static func compress(
         _ bytes: Bytes, level: Int32 = levelDefault
     ) throws(DatabaseError) -> Bytes {
@@ -24,7 +25,8 @@ public enum Zstd {
         return output
     }
 
-    /// Nil unless it is one frame of exactly `byteCount` bytes.
+    /// Returns nil unless `bytes` are one valid frame that decompresses to exactly `byteCount`
+    /// bytes.
     public static func decompress(_ bytes: Bytes, byteCount: Int) -> Bytes? {
         let declared = bytes.withUnsafeBytes {
             ZSTD_getFrameContentSize($0.baseAddress, $0.count)

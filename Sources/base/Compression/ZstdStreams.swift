@@ -40,7 +40,7 @@ public final class ZstdPacker: Packer {
     private let context = ZSTD_createCCtx()
 
     public init() {
-        // As the zstd program writes them.
+        // Frames get a checksum, as those of the zstd program do.
         ZSTD_CCtx_setParameter(context, ZSTD_c_checksumFlag, 1)
     }
 
@@ -78,7 +78,7 @@ public final class ZstdPacker: Packer {
                 throw DatabaseError(
                     .storageFailed, "zstd: \(String(cString: ZSTD_getErrorName(left)))")
             }
-            // What `continue` leaves inside comes out later.
+            // After `continue`, zstd may keep output for a later call.
         } while taken < plain.count || (directive == ZSTD_e_end && left > 0)
     }
 }

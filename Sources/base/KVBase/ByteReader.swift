@@ -71,8 +71,9 @@ public struct ByteReader {
         try readBool() ? try readBytes() : nil
     }
 
-    /// A 4-byte count, then that many elements. `elementBytesMin` bounds the count by what can be
-    /// there, so that a hostile count reserves no memory.
+    /// Reads a 4-byte count, then that many elements. `elementBytesMin`, the smallest encoded size
+    /// of an element, bounds the count by the remaining bytes, so that a hostile count reserves no
+    /// memory.
     @inlinable
     public mutating func readList<Element>(
         elementBytesMin: Int = 1,
@@ -132,7 +133,7 @@ extension ByteReader {
 }
 
 extension ByteReader {
-    /// One byte that is the raw value of an enumeration.
+    /// Reads one byte as the raw value of an enumeration.
     @inlinable
     public mutating func readEnum<E: RawRepresentable>(_: E.Type = E.self) throws(DatabaseError)
         -> E

@@ -31,7 +31,7 @@ public struct ByteWriter: Sendable {
             ))
     }
 
-    /// A 4-byte length, then the bytes.
+    /// Writes a 4-byte length, then the bytes.
     public mutating func write(_ value: UnsafeRawBufferPointer) {
         write(UInt32(value.count))
         written.append(contentsOf: value)
@@ -52,7 +52,7 @@ public struct ByteWriter: Sendable {
         if let value { write(value) }
     }
 
-    /// A 4-byte count, then each element.
+    /// Writes a 4-byte count, then each element.
     @inlinable
     public mutating func write<Element>(
         list: some Collection<Element>, _ body: (inout ByteWriter, Element) -> Void
@@ -61,7 +61,8 @@ public struct ByteWriter: Sendable {
         for element in list { body(&self, element) }
     }
 
-    /// Seven bits a byte, the lowest first; the highest bit says that more follow.
+    /// Writes a varint: seven bits per byte, lowest first, with the top bit set if more bytes
+    /// follow.
     @inlinable
     public mutating func write(short number: UInt64) {
         var rest = number
@@ -72,7 +73,7 @@ public struct ByteWriter: Sendable {
         write(UInt8(rest))
     }
 
-    /// Bytes without a length.
+    /// Writes bytes without a length prefix.
     public mutating func writeRaw(_ value: UnsafeRawBufferPointer) {
         written.append(contentsOf: value)
     }

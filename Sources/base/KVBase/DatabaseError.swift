@@ -2,13 +2,13 @@
 
 /// Why a request failed. Raw values are on the wire: never renumber.
 public enum ErrorCode: UInt8, Sendable, CaseIterable {
-    /// The request itself is wrong: shape, size, unknown option.
+    /// The request is invalid, for example because of its size or an unknown option.
     case invalidRequest = 1
-    /// Key, value, name, batch or frame over its limit.
+    /// A key, value, name, batch or frame exceeds its limit.
     case tooLarge = 2
     case tableNotFound = 3
     case tableExists = 4
-    /// The conditional write found another sequencer.
+    /// The record's sequencer is not the one that a conditional write expected.
     case conditionFailed = 5
     /// The replica is not the leader, or has no lease; the message may name the leader.
     case notLeader = 6
@@ -24,19 +24,21 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     case deadlineExceeded = 11
     /// A disk or file failed, or holds damaged data.
     case storageFailed = 12
-    /// A command of a deposed controller, an unknown replica, or an old incarnation.
+    /// The request comes from a deposed controller, or names an unknown replica or an earlier
+    /// process incarnation.
     case fenced = 13
     /// A precondition of an operator command does not hold; the message says what would work.
     case refused = 14
-    /// Bytes from a peer that do not follow the protocol.
+    /// A peer sent bytes that violate the protocol, or stored data cannot be decoded.
     case malformed = 15
-    /// Name or password not accepted.
+    /// The user name or password was not accepted.
     case unauthenticated = 16
-    /// The value is of another kind than the command wants.
+    /// The value has another type than the command requires (WRONGTYPE in Redis).
     case wrongKind = 17
-    /// The name is that of a table.
+    /// The key is the name of a table, so it cannot be used as a plain value.
     case isTable = 18
-    /// The hash has pages, which only a leader's evaluation reads. Format version 6, and only between nodes and routers.
+    /// The hash is stored in pages, which only a program on the leader can read. Sent from format
+    /// version 6, and only between nodes and routers.
     case hasPages = 19
 }
 
@@ -63,7 +65,8 @@ public enum StorageFault: UInt8, Hashable, Sendable {
     public var isPassing: Bool { self == .full || self == .exhausted }
 }
 
-/// An operating error: a code, a sentence for a person, and the cause where one is known.
+/// The error of all database operations: a code for programs, a message for people, and the cause
+/// where one is known.
 public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Distinguishes errors that share a code, where a new code would break older peers.
     public enum Reason: Hashable, Sendable {

@@ -13,8 +13,9 @@ public enum EncodingVersion {
                 + " version. Nothing was changed.")
     }
 
-    /// The same check for a file that starts with `magic`: six letters and a two-digit version. Nil
-    /// unless it is a newer version of the format whose latest supported magic is `known`.
+    /// Like `newer(_:_:known:)`, for a file that starts with `magic`: six letters and a two-digit
+    /// version. Nil unless it is a newer version of the format whose latest supported magic is
+    /// `known`.
     public static func newer(
         _ location: String, magic: UInt64, known: UInt64
     ) -> DatabaseError? {

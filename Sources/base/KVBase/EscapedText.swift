@@ -1,9 +1,9 @@
-// Bytes as people read them.
+// Escapes arbitrary bytes for display.
 
 public enum EscapedText {
     private static let digits = Bytes("0123456789ABCDEF".utf8)
 
-    /// Printable ASCII as it is, everything else and the backslash as `\xNN`.
+    /// Returns printable ASCII unchanged, and the backslash and all other bytes as `\xNN`.
     public static func text(_ bytes: some Sequence<UInt8>) -> String {
         // Keys may have a megabyte. Other modules call this unspecialized, hence the loop over an array.
         var text: Bytes = []

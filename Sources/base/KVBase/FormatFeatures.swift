@@ -1,13 +1,14 @@
 /// The format version that each feature needs.
 ///
-/// A gate names its feature, as in `level >= .programs`, so that a search finds all of its uses. The numbers of
-/// released features never change.
+/// A gate names its feature, as in `formatVersion >= .programs`, so that a search finds all of its
+/// uses. The numbers of released features never change.
 extension FormatVersion {
     // MARK: Version 2
 
-    /// Replicas evaluate updates from the log, which plain keys and transactions need.
+    /// Replicas evaluate read-modify-write updates from the log, which plain keys and transactions
+    /// need.
     @inlinable public static var loggedUpdates: Self { .second }
-    /// Unsafe quorum recovery, and nodes that set a retired replica aside.
+    /// Unsafe quorum recovery, and nodes that keep a retired replica's data without running it.
     @inlinable public static var quorumRecovery: Self { .second }
 
     // MARK: Version 3
@@ -28,7 +29,7 @@ extension FormatVersion {
 
     /// Tables that use quorum replication instead of Raft.
     @inlinable public static var quorumTables: Self { .fifth }
-    /// Heartbeats that promise a shorter lease.
+    /// Raft heartbeats can ask followers for a shorter lease.
     @inlinable public static var briefLeases: Self { .fifth }
     /// A recovered group adopts the shards that the controller assigns to it.
     @inlinable public static var adoptedShards: Self { .fifth }
@@ -49,7 +50,7 @@ extension FormatVersion {
     @inlinable public static var hashConversion: Self { .sixth }
     /// Copies are pulled in sorted slices, outside the log, and can resume.
     @inlinable public static var bulkTransfers: Self { .sixth }
-    /// Counts of keys in the order of routed keys.
+    /// Keys are counted in the order of routed keys, which lets a node skip unchanged data.
     @inlinable public static var incrementalCounts: Self { .sixth }
     /// Owners of a quorum table detect that they lost acknowledged writes.
     @inlinable public static var quorumRollbackDetection: Self { .sixth }
@@ -84,7 +85,8 @@ extension FormatVersion {
     @inlinable public static var largeFields: Self { .seventh }
     /// `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
     @inlinable public static var keyIntrospection: Self { .seventh }
-    /// Nodes report the measured time of requests, and peers report their strain.
+    /// Nodes report the measured CPU time of requests, and tell their peers how overloaded they
+    /// are.
     @inlinable public static var measuredLoad: Self { .seventh }
     /// The setting `copy.rate`.
     @inlinable public static var copyRateLimit: Self { .seventh }

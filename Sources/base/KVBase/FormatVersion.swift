@@ -15,7 +15,7 @@ public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     case sixth = 6
     case seventh = 7
 
-    /// The highest that this program knows.
+    /// The highest format version that this program supports.
     public static let highest = FormatVersion.seventh
 
     public static func < (a: FormatVersion, b: FormatVersion) -> Bool { a.rawValue < b.rawValue }
@@ -76,8 +76,8 @@ public struct FormatVersionMarker: Hashable, Sendable {
         return writer.take()
     }
 
-    /// The format version of `location`. Throws `.newer`, which stops a daemon permanently, if this
-    /// program does not support it.
+    /// Returns the marked format version. Throws `.newer`, which stops a daemon permanently, if
+    /// this program does not support it. `location` names the store in that error.
     public func known(in location: String) throws(DatabaseError) -> FormatVersion {
         if let formatVersion = FormatVersion(rawValue: formatVersion) { return formatVersion }
         throw DatabaseError(

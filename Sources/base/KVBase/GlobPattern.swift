@@ -12,10 +12,10 @@ public struct GlobPattern: Hashable, Sendable {
     private let tail: Bytes
     private let middle: GlobAutomaton
 
-    /// For constant and stored patterns, which have no limit.
+    /// Compiles a constant or stored pattern, which has no length limit.
     public init(_ bytes: Bytes) { self.init(bytes, GlobSyntax(bytes, spanMax: .max)!) }
 
-    /// For patterns from clients and operators.
+    /// Compiles a pattern from a client or operator. Throws if it exceeds `wildcardSpanMax`.
     public init(validating bytes: Bytes) throws(DatabaseError) {
         guard let syntax = GlobSyntax(bytes, spanMax: Self.wildcardSpanMax) else {
             throw DatabaseError(
@@ -36,7 +36,7 @@ public struct GlobPattern: Hashable, Sendable {
     public static func == (a: GlobPattern, b: GlobPattern) -> Bool { a.bytes == b.bytes }
     public func hash(into hasher: inout Hasher) { hasher.combine(bytes) }
 
-    /// What every match begins with.
+    /// The literal prefix that every matching text begins with.
     public var prefix: ArraySlice<UInt8> { bytes.prefix { !"*?[\\".utf8.contains($0) } }
 
     public func matches(_ text: Bytes) -> Bool {
@@ -81,7 +81,8 @@ private struct GlobSyntax {
         }
     }
 
-    /// A wildcard follows, so the literal text collected in `tail` is not the tail after all.
+    /// Called at a wildcard: moves the literal text collected in `tail` to `head` or `elements`.
+    /// Returns false if there would be more than `elementsMax` elements.
     private mutating func endLiteral(elementsMax: Int) -> Bool {
         if elements.isEmpty, stars.isEmpty { swap(&head, &tail) }
         guard elements.count + tail.count <= elementsMax else { return false }
@@ -121,7 +122,7 @@ private struct GlobSyntax {
 /// `n` elements.
 private struct GlobAutomaton: Sendable {
     private let elementCount: Int
-    /// The states that a star keeps active, 64 in a word.
+    /// The states that a star keeps active, as a bit set of 64 states per word.
     private var loops: [UInt64]
     /// The states of negated elements.
     private var negated: [UInt64]

@@ -1,5 +1,4 @@
-// Numbers of a fixed width in hexadecimal: names that sort as their numbers do, and ids that people
-// compare with each other.
+// Fixed-width hexadecimal, for names that sort like their numbers and for ids that people compare.
 
 /// `value` in lower case with leading zeros, `count` digits wide.
 ///
@@ -24,7 +23,7 @@ private func isHexDigit(_ byte: UInt8) -> Bool {
         || (UInt8(ascii: "a")...UInt8(ascii: "f")).contains(byte)
 }
 
-/// Bytes in hexadecimal, for JSON and people.
+/// Converts bytes to and from lower-case hexadecimal text.
 public enum HexText {
     public static func encode(_ bytes: Bytes) -> String {
         bytes.map { hex(UInt64($0), count: 2) }.joined()

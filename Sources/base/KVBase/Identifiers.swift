@@ -58,7 +58,7 @@ public struct Epoch: IntegerIdentity {
     public func next() -> Epoch { Epoch(rawValue &+ 1) }
 }
 
-/// The number of a leadership of a group; it increases with every election.
+/// The Raft term of a group; it increases with every election.
 public struct Term: IntegerIdentity {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
@@ -74,7 +74,7 @@ public struct LogIndex: IntegerIdentity {
     public func previous() -> LogIndex { LogIndex(rawValue - 1) }
 }
 
-/// The version of the metadata store; every transaction that changes something takes one.
+/// The version of the metadata store; every transaction that changes something increments it.
 public struct Revision: IntegerIdentity {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }

@@ -2,7 +2,7 @@
 
 /// Writes JSON strings as specified by RFC 8259.
 public enum JSONText {
-    /// Appends `text` in quotes, with everything escaped that JSON wants escaped.
+    /// Appends `text` as a quoted and escaped JSON string.
     public static func append(_ text: String, to bytes: inout Bytes) {
         let digits = Array("0123456789abcdef".utf8)
         bytes.append(UInt8(ascii: "\""))

@@ -1,6 +1,6 @@
 // Keys: their order, their ranges and their hash.
 
-/// Bytes of a key, value or encoded structure, owned.
+/// An owned byte string: a key, a value or an encoded structure.
 public typealias Bytes = [UInt8]
 
 extension Bytes {
@@ -20,7 +20,8 @@ extension Bytes {
     }
 }
 
-/// Lexicographic order of unsigned bytes, a shorter prefix first: negative, zero or positive.
+/// Compares unsigned bytes lexicographically. The result is negative, zero or positive, as with
+/// `memcmp`, and a prefix sorts before a longer string.
 @inlinable
 public func compareBytes(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Int {
     let common = commonByteCount(left, right)

@@ -4,7 +4,7 @@
 public enum Limits {
     // MARK: Accepted
 
-    /// Longest key and longest value, in bytes (the 1 MB of the source documents, as 2^20).
+    /// The longest key and the longest value, in bytes.
     public static let keyBytesMax = 1 << 20
     public static let valueBytesMax = 1 << 20
     /// Longest table name, in bytes; see `isValidTableName`.
@@ -13,20 +13,22 @@ public enum Limits {
     public static let commandFieldsMax = 65_536
     /// Most bytes of one client command, all arguments together.
     public static let commandBytesMax = 64 << 20
-    /// The most bytes and operations that can take effect atomically.
+    /// The limits on the size and the number of operations of one atomic transaction.
     public static let atomicBytesMax = 4 << 20
     public static let atomicOperationsMax = 4_096
-    /// Most bytes of the commands that a leader evaluates at once, and of their replies.
+    /// The size limit of the commands that a leader evaluates in one program, and also of their
+    /// replies.
     public static let programBytesMax = 8 << 20
-    /// Most bytes of records and pages that one evaluated command, transaction or script changes, and reads.
+    /// The most bytes of records and pages that one evaluated command, transaction or script may
+    /// write, and the most that it may read.
     public static let programWriteBytesMax = 6 << 20
     public static let programReadBytesMax = 32 << 20
     /// An inline hash that exceeds this size is promoted to a table.
     public static let smallHashBytes = 32 << 10
-    /// Records in one page of a sorted list unless the client asks otherwise, and the most it may.
+    /// The default and the maximum number of records in one page of a listing.
     public static let listPageDefault = 500
     public static let listPageMax = 10_000
-    /// Most tables and shards a table may be created with.
+    /// The most tables in a cluster, and the most shards that a table may be created with.
     public static let tablesMax = 10_000
     public static let initialShardsMax = 4_096
     /// Most bytes of a new table's split points.
@@ -43,7 +45,7 @@ public enum Limits {
 
     // MARK: Carriers
 
-    /// Largest frame between daemons: room for one record of the largest size many times over.
+    /// The size limit of a frame between daemons, which fits many records of the largest size.
     public static let frameBytesMax = 16 << 20
     /// The approximate size of the pieces into which large messages are divided: node commands,
     /// shard reports, map updates and admin responses. No element exceeds 3 MiB, so a piece fits a
@@ -51,22 +53,25 @@ public enum Limits {
     public static let pieceBytesMax = 4 << 20
     /// The most bytes of a response to an operator's tool, over all its pieces.
     public static let responseBytesMax = 128 << 20
-    /// Most bytes of the request for a page: two keys, and all shards of a table.
+    /// The size limit of a list request, which holds two keys and the ids of all shards of a table.
     public static let listRequestBytesMax = 2 * keyBytesMax + (64 << 10)
-    /// Most bytes in one page of a list between node and router, but for its last record.
+    /// The size limit of one page of a listing between node and router. Its last record may exceed
+    /// it.
     public static let listPageBytesMax = 1 << 20
     /// The most bytes of a shard command, which has at most two keys. A daemon of format version 1
     /// fails its disk if it meets a longer one than it supports.
     public static func shardCommandBytesMax(at formatVersion: FormatVersion) -> Int {
         formatVersion < .loggedUpdates ? valueBytesMax : 3 << 20
     }
-    /// Most bytes of a transaction of the metadata: an append message with it must fit a frame.
+    /// The size limit of a metadata transaction, such that the Raft message that carries it fits a
+    /// frame.
     public static let transactionBytesMax = 15 << 20
     /// Most bytes of a metadata record in etcd, its key included. Etcd takes requests of 1.5 MiB
     /// (`--max-request-bytes`).
     public static let etcdRecordBytesMax = 1 << 20
 
-    /// Printable ASCII without space, at most 128 bytes, not starting with `_` (kept for the system).
+    /// A table name is printable ASCII without spaces, at most 128 bytes long, and does not start
+    /// with `_`, which is reserved for system tables.
     public static func isValidTableName(_ name: UnsafeRawBufferPointer) -> Bool {
         guard let first = name.first, first != UInt8(ascii: "_"), name.count <= tableNameBytesMax
         else { return false }

@@ -1,13 +1,14 @@
 // The errors of a metadata store, and the events that its watches deliver.
 
-/// Why the store did not do what was asked.
+/// Why a request to the metadata store failed.
 public enum MetadataError: Error, Hashable, Sendable, CustomStringConvertible {
     /// A comparison failed at this revision, and nothing was changed.
     case conditionFailed(at: Revision)
-    /// The history asked for is gone; `oldest` is the first revision that can still be watched from.
+    /// The requested history was compacted; `oldest` is the first revision that can still be
+    /// watched from.
     case compacted(oldest: Revision)
     case leaseNotFound(LeaseID)
-    /// The store failed for good (a disk error, damage) or cannot be reached.
+    /// The store has failed permanently, as after a disk error, or cannot be reached.
     case failed(DatabaseError)
 
     public var description: String {
@@ -32,7 +33,8 @@ public struct MetadataEvent: Hashable, Sendable {
 }
 
 extension MetadataEvent {
-    /// The part of the event below `prefix`; nil when there is none.
+    /// Returns the event with only the changes whose keys start with `prefix`; nil if there are
+    /// none.
     public func cut(to prefix: Bytes) -> MetadataEvent? {
         let own = changes.filter { $0.key.starts(with: prefix) }
         return own.isEmpty ? nil : MetadataEvent(revision: revision, changes: own)

@@ -6,9 +6,11 @@ public struct LeaseID: IntegerIdentity {
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 }
 
-/// All or nothing: when every comparison holds, every change is made under one new revision.
+/// An atomic change of the metadata: if every comparison holds, all changes are made under one new
+/// revision.
 public struct MetadataTransaction: Hashable, Sendable {
-    /// Holds when the key's last change was at `modRevision`; `.none`: when there is no such key.
+    /// A condition that the key's last change was at `modRevision`, or with `.none`, that the key
+    /// does not exist.
     public struct Comparison: Hashable, Sendable {
         public var key: Bytes
         public var modRevision: Revision
@@ -20,7 +22,7 @@ public struct MetadataTransaction: Hashable, Sendable {
     }
 
     public var comparisons: [Comparison]
-    /// At most one change per key.
+    /// The changes to make, at most one per key.
     public var changes: [MetadataChange]
 
     public init(comparisons: [Comparison] = [], changes: [MetadataChange] = []) {
@@ -60,7 +62,7 @@ public struct MetadataRecord: Hashable, Sendable {
     }
 }
 
-/// Every key below a prefix at one revision, in order of key.
+/// All metadata records with a given key prefix at one revision, in key order.
 public struct MetadataSnapshot: Hashable, Sendable {
     public var revision: Revision
     public var records: [MetadataRecord]

@@ -1,4 +1,4 @@
-// Which version this is.
+// The product's release version.
 
 public enum Product {
     /// The release version of all programs in this repository.

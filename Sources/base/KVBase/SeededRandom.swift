@@ -11,7 +11,7 @@ public struct SeededRandom: RandomNumberGenerator, Sendable {
         return Self.mix(state)
     }
 
-    /// A generator for another purpose, independent of how often this one is used afterwards.
+    /// Derives an independent generator, whose output does not depend on later uses of this one.
     public mutating func fork() -> SeededRandom { SeededRandom(seed: next()) }
 
     /// A value in `0..<bound`. Precondition: `bound > 0`.
@@ -22,7 +22,8 @@ public struct SeededRandom: RandomNumberGenerator, Sendable {
         below(denominator) < numerator
     }
 
-    /// The finaliser: a bijection on 64 bits that spreads every input bit over the output.
+    /// The SplitMix64 finalizer: a bijection on 64 bits that spreads every input bit over the
+    /// output.
     @inlinable
     public static func mix(_ value: UInt64) -> UInt64 {
         var mixed = value

@@ -1,4 +1,4 @@
-// Sequencers: the 16-byte version of a record (seeds: "Sequencer"), kept as a hybrid logical clock.
+// Sequencers: the 16-byte versions of records, issued by a hybrid logical clock.
 
 /// The version of a record: 8 bytes of wall-clock nanoseconds, 4 of counter, 4 of node id. The
 /// highest wins. Issued by a group's leader only; never repeated, never going back within a group.
@@ -10,7 +10,7 @@ public struct Sequencer: Hashable, Comparable, Sendable, CustomStringConvertible
     public var node: NodeID
 
     public static let byteCount = 16
-    /// Below every issued sequencer: "no record".
+    /// Lower than every issued sequencer. It stands for a record that does not exist.
     public static let zero = Sequencer(time: 0, counter: 0, node: .none)
 
     public init(time: UInt64, counter: UInt32, node: NodeID) {
@@ -25,8 +25,8 @@ public struct Sequencer: Hashable, Comparable, Sendable, CustomStringConvertible
         return left.node < right.node
     }
 
-    /// The sequencer `offset` places after this one within one batch of the same node.
-    /// Precondition: the batch was issued by `SequencerClock`, so the counter has room.
+    /// Returns the sequencer at `offset` in the batch that starts with this one. Precondition:
+    /// `SequencerClock` issued the batch, so the counter cannot overflow.
     public func advanced(by offset: UInt32) -> Sequencer {
         Sequencer(time: time, counter: counter + offset, node: node)
     }

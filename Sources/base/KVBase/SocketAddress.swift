@@ -1,4 +1,4 @@
-// Addresses of TCP sockets as people write them and daemons tell them to each other.
+// TCP addresses in the text form that settings and daemons use.
 
 /// A host and a port. The host is an IPv4 address, an IPv6 address or a name; a name is looked up
 /// at each use, so that it may move.
@@ -42,7 +42,7 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     /// Whether this is a wildcard address, which can be listened on but not connected to.
     public var isEveryInterface: Bool { host == "::" || host == "0.0.0.0" }
 
-    /// Leads back to the machine where it is used.
+    /// Whether the host is a loopback address or `localhost`.
     public var isLoopback: Bool {
         host == "::1" || host == "localhost"
             || host.hasPrefix("127.") && host.utf8.allSatisfy { $0 < 0x3A }

@@ -82,7 +82,7 @@ public struct SortedMap: Sendable {
             : Position(chunk: position.chunk + 1, slot: 0)
     }
 
-    /// Lends key and value of the entry at `position`. Precondition: not the end.
+    /// Calls `body` with the key and value at `position`, which must not be the end.
     public func withEntry<R>(
         at position: Position,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> R
@@ -95,7 +95,8 @@ public struct SortedMap: Sendable {
         }
     }
 
-    /// Records with `from <= key < to` in order, while `body` returns true; `to == nil`: to the end.
+    /// Calls `body` for the records with `from <= key < to` in order, while it returns true. A nil
+    /// `to` is unbounded.
     public func scan(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool

@@ -1,8 +1,9 @@
-// Threads that take a part of their owner's work, if they come in time.
+// Helper threads that share a thread's work if they start in time.
 
 import KVBase
 
-/// A pool of helper threads. They start on first use and then stay, since waking one is cheaper.
+/// A pool of helper threads. They start on first use and then stay, since waking a thread is
+/// cheaper than starting one.
 ///
 /// `@unchecked`: one thread at a time calls it.
 public final class Helpers: @unchecked Sendable {
@@ -13,7 +14,7 @@ public final class Helpers: @unchecked Sendable {
     private let offers = Offers()
     private var threads: [NamedThread] = []
 
-    /// The threads are called `name-1` and so on.
+    /// Creates a pool whose threads are named `name-1`, `name-2` and so on.
     public init(name: String, countMax: Int, processors: Int) {
         self.name = name
         self.processors = processors
@@ -63,9 +64,11 @@ public final class Helpers: @unchecked Sendable {
     public func withdrawAll() { offers.withdrawAll() }
 }
 
-/// `@unchecked`: the monitor guards all that changes.
+/// The queue of work that is offered to helper threads.
+///
+/// `@unchecked`: the monitor guards all mutable state.
 private final class Offers: @unchecked Sendable {
-    /// This many offers accumulate only if helpers hang.
+    /// The limit on queued offers, which is reached only if helpers hang.
     private static let countMax = 1_024
 
     private let monitor = Monitor()

@@ -11,13 +11,14 @@ public enum Host {
         case running
         /// Monotonic; includes the time for which the machine was suspended.
         case boot
-        /// Since 1970; may jump.
+        /// The time since 1970, which may jump.
         case wall
     }
 
-    /// Never set in a daemon, where it saves the thread-local lookup.
+    /// Whether any simulation has run in this process. It stays false in a daemon, which thereby
+    /// avoids the thread-local lookup.
     private static let isSimulating = Atomic(false)
-    /// Thread-local, because tests run several simulations in parallel.
+    /// The thread-local slot of the simulated host. Tests run several simulations in parallel.
     private static let key: pthread_key_t = {
         var key = pthread_key_t()
         let status = pthread_key_create(&key, nil)
@@ -64,6 +65,7 @@ public enum Host {
 }
 
 extension Instant {
-    /// Stops while the machine is suspended, so it cannot be compared with instants of other clocks.
+    /// The current time on the monotonic clock that stops while the machine is suspended. It cannot
+    /// be compared with instants of other clocks.
     public static var monotonic: Instant { Instant(nanoseconds: Host.nanoseconds(on: .running)) }
 }

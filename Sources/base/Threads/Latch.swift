@@ -11,7 +11,7 @@ public final class Latch<Value: Sendable>: @unchecked Sendable {
 
     public init() {}
 
-    /// Sets the value and lets the waiters go on. The first value stays.
+    /// Sets the value and wakes the waiting threads. Only the first value is kept.
     public func open(_ value: Value) {
         monitor.locked {
             if self.value == nil { self.value = value }
@@ -28,7 +28,7 @@ public final class Latch<Value: Sendable>: @unchecked Sendable {
         }
     }
 
-    /// Waits for the value, `time` at most; nil when it did not come.
+    /// Waits up to `time` for the value, and returns nil on a timeout.
     public func wait(_ time: Nanoseconds) -> Value? {
         let end = Instant.monotonic + time
         return monitor.locked {

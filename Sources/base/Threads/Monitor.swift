@@ -1,5 +1,4 @@
-// A lock on which threads can wait for each other: the base of the latch, the signal and of queues
-// that are waited for.
+// A lock with a condition variable, on which latches, signals and blocking queues are built.
 
 import Glibc
 import KVBase

@@ -19,8 +19,8 @@ public final class NamedThread: @unchecked Sendable {
     private static let stackBytes = 2 << 20
     private var thread = pthread_t()
 
-    /// Starts a thread with a stack of 2 MiB. `name` shows in `ps -T`, cut to 15 bytes. Throws `exhausted` when
-    /// there can be no further one.
+    /// Starts a thread with a stack of 2 MiB. `name` shows in `ps -T`, cut to 15 bytes. Throws
+    /// `exhausted` if the system cannot create another thread.
     public init(name: String, _ body: sending @escaping () -> Void) throws(DatabaseError) {
         precondition(Host.virtual == nil, "a simulated process must use a WorkerThread for \(name)")
         let start = Unmanaged.passRetained(Start(name: name, body: body))
@@ -43,7 +43,7 @@ public final class NamedThread: @unchecked Sendable {
         }
     }
 
-    /// Waits for the thread to end. At most once, and not from the thread itself.
+    /// Waits for the thread to end. Call it at most once, and not from the thread itself.
     public func join() { pthread_join(thread, nil) }
 
     /// Names the calling thread for tools, ignoring failure. The kernel truncates the name, and the

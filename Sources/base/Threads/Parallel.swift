@@ -2,8 +2,8 @@
 
 import Synchronization
 
-/// `body` of each item, `atOnce` of them at a time, each on a thread of its own; results in the order of
-/// the items. `progress` is told how many are done, one call after the other.
+/// Calls `body` for each item, on up to `atOnce` threads, and returns the results in the order of
+/// the items. `progress` gets the number of finished items; its calls do not overlap.
 public func inParallel<Item: Sendable, Value: Sendable>(
     _ items: [Item], atOnce: Int, progress: @escaping @Sendable (Int) -> Void = { _ in },
     _ body: @escaping @Sendable (Item) -> Value
@@ -13,7 +13,7 @@ public func inParallel<Item: Sendable, Value: Sendable>(
     for _ in 0..<min(atOnce, items.count) {
         if let thread = try? NamedThread(name: "crew", { crew.work() }) { threads.append(thread) }
     }
-    // No thread could be had: this one does it all.
+    // If no thread could be created, the caller does all the work.
     if threads.isEmpty { crew.work() }
     for thread in threads { thread.join() }
     return crew.results()

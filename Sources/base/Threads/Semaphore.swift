@@ -2,7 +2,7 @@
 
 import Glibc
 
-/// Counts signals; each ends one wait.
+/// A counting semaphore: each signal ends one wait.
 ///
 /// `@unchecked`: POSIX allows it from any thread.
 public final class Semaphore: @unchecked Sendable {

@@ -1,21 +1,25 @@
-// Work in parts, of which each thread takes the next until none is left.
+// Divides work into numbered parts, which threads claim until none is left.
 
 import KVBase
 import Synchronization
 
-/// `@unchecked`: only a thread that has taken a part uses `work`, and the owner waits for all.
+/// The parts of one job that an owner thread shares with helper threads.
+///
+/// `@unchecked`: only a thread that has claimed a part uses `work`, and the owner waits for all.
 final class SharedParts: @unchecked Sendable {
-    /// How long to spin, which is about what sleeping and being woken would take.
+    /// How long `wait` spins before it sleeps, which is about what sleeping and being woken would
+    /// take.
     private static let spinMax = Nanoseconds.microseconds(100)
 
     private let count: Int
-    /// A pointer, so that a late helper cannot become the last owner of what the work captures.
+    /// The job. It is a pointer, so that a late helper cannot become the last owner of what the
+    /// closure captures.
     private let work: UnsafePointer<(Int) -> Void>
     private let taken = Atomic<Int>(0)
     private let done = Atomic<Int>(0)
     private let allDone = Semaphore()
 
-    /// `count`: at least one. `work`: valid until `wait` has returned.
+    /// `count` must be at least one, and `work` must stay valid until `wait` has returned.
     init(count: Int, _ work: UnsafePointer<(Int) -> Void>) {
         (self.count, self.work) = (count, work)
     }
@@ -27,10 +31,12 @@ final class SharedParts: @unchecked Sendable {
         }
     }
 
-    /// Not inlined, so that the closure is released before its part counts as done.
+    /// Runs one part. It is not inlined, so that the closure is released before the part counts as
+    /// done.
     @inline(never) private func carryOut(_ part: Int) { work.pointee(part) }
 
-    /// Call once, after the owner's own `takeAll`. Returns how long it waited.
+    /// Waits until all parts are done, and returns how long that took. The owner calls it once,
+    /// after its own `runAll`.
     func wait() -> Nanoseconds {
         let began = Instant.monotonic
         while done.load(ordering: .relaxed) < count, .monotonic - began < Self.spinMax {}

@@ -2,16 +2,16 @@
 
 import KVBase
 
-/// One thread waits, others wake it; wake-ups before a wait count as one.
+/// A signal on which one thread waits with a timeout. Several signals before a wait count as one.
 ///
-/// `@unchecked`: the mark is under the monitor.
+/// `@unchecked`: the monitor guards the flag.
 public final class TimedSignal: @unchecked Sendable {
     private let monitor = Monitor()
     private var isSet = false
 
     public init() {}
 
-    /// Wakes the thread that waits, or the next one that would.
+    /// Wakes the waiting thread, or makes the next wait return at once.
     public func signal() {
         monitor.locked {
             isSet = true

@@ -4,7 +4,7 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// Runs jobs one after the other on a thread of its own. A job hands on its result itself.
+/// Runs jobs in order on a dedicated thread. A job must deliver its own result.
 public final class WorkerThread: Sendable {
     public typealias Job = @Sendable () -> Void
 
@@ -13,7 +13,8 @@ public final class WorkerThread: Sendable {
         var isEnding = false
     }
 
-    /// About a third of the CPU share of a normal thread: clients come first, and the work still advances on a busy machine.
+    /// The nice value of background workers. It gives about a third of the CPU share of a normal
+    /// thread: clients come first, and the work still advances on a busy machine.
     private static let backgroundNiceness: Int32 = 5
 
     private let state = Mutex(State())
@@ -35,8 +36,8 @@ public final class WorkerThread: Sendable {
         thread.withLock { $0 = started }
     }
 
-    /// Does `job` after those before it; not at all once the worker ends. The owners queue at most a few
-    /// jobs of a kind at a time, which bounds the queue.
+    /// Queues `job`, unless the worker is ending. The owners queue at most a few jobs of a kind at
+    /// a time, which bounds the queue.
     public func submit(_ job: @escaping Job) {
         if let virtual { return virtual.submit(job) }
         state.withLock { state in
@@ -45,10 +46,10 @@ public final class WorkerThread: Sendable {
         wakeUp.signal()
     }
 
-    /// Finishes what is queued and ends the thread. Does nothing when it has ended.
+    /// Runs the queued jobs and ends the thread. Later calls do nothing.
     public func finish() { end(runningQueuedJobs: true) }
 
-    /// As `finish`, but only the job under way is finished.
+    /// Ends the thread after the current job, and drops the queued ones.
     public func close() { end(runningQueuedJobs: false) }
 
     private func end(runningQueuedJobs: Bool) {

@@ -1,4 +1,4 @@
-// What a backup has of a table: the source of shards that are restored.
+// Names the backed-up records from which a shard is restored.
 
 import KVBase
 
@@ -11,7 +11,8 @@ public struct ArchivedRecords: Hashable, Sendable {
     public var table: TableID
     /// The recovery point. For each key, the highest version up to this one is restored.
     public var recoveryPoint: Sequencer
-    /// Limits the user keys. Only HASH tables need this, since a RANGE shard has its own bounds.
+    /// The range of user keys to restore. Only HASH tables need this, since a RANGE shard has its
+    /// own bounds.
     public var keys: KeyRange
 
     public init(cluster: UInt64, table: TableID, recoveryPoint: Sequencer, keys: KeyRange = .all) {

@@ -51,18 +51,19 @@ public struct BackupReport: Hashable, Sendable {
 /// The upload progress of one group, from the node that is assigned to it.
 public struct UploadReport: Hashable, Sendable {
     public var group: GroupID
-    /// The `UploadAssignment.number` of the assignment.
+    /// The `UploadAssignment.number` under which this node uploads the group.
     public var number: UInt64
-    /// The last uploaded entry and its term, or zero if there is none yet.
+    /// The index and term of the last uploaded log entry, or zero if there is none yet.
     public var stored: LogIndex
     public var storedTerm: Term
-    /// The group's backup is complete up to this time. Zero while that is unknown.
+    /// The watermark: the group's backup is complete up to this time. Zero while that is unknown.
     public var mark: Sequencer
     /// The time since the oldest change that is not uploaded yet was applied.
     public var lag: Nanoseconds
-    /// Changes up to this index were lost before upload, which only later pages repair. Or zero.
+    /// Changes up to this log index were lost before their upload, so the affected keys must be
+    /// copied again. Zero if none were lost.
     public var gap: LogIndex
-    /// The number of ranges that must be copied again.
+    /// The number of key ranges whose records must be copied to the backup again.
     public var pagesDue: UInt32
 
     public init(

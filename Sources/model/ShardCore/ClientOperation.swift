@@ -11,7 +11,8 @@ public enum OperationCode: UInt8, Sendable {
     case list = 4
     /// Changes a table field based on its current value; the value is an encoded `ValueUpdate`.
     case update = 5
-    /// Changes the record of a Redis key likewise; the value is an encoded `RecordUpdate`.
+    /// Changes the record of a Redis key based on its current value; the value is an encoded
+    /// `RecordUpdate`.
     case updateName = 6
     /// Reads a record with its kind and expiry time: the flags byte and what follows it. If the
     /// value names fields (`FieldNames` in ValueCore), only those fields of an inline hash are
@@ -27,11 +28,13 @@ public enum OperationCode: UInt8, Sendable {
     case query = 11
     /// Only in a log: writes a record that a program produced. The value is the flags byte and what follows it.
     case store = 12
-    /// Only in a log, in the entry that has a program's effects: its request number, and its response as the value.
+    /// Only in a log: records a program's request number and, as the value, its response, in the
+    /// entry that has its effects.
     case result = 13
-    /// A blocking command that is only tried. If it would find nothing, the response waits for a write to its keys.
+    /// Tries a blocking Redis command. If the command would block, the response is delayed until
+    /// one of its keys is written.
     case wait = 14
-    // From 16 on: what only a group's log holds (`LogCommand` and `ImportedRecord` in NodeCore).
+    // Codes from 16 on occur only in a group's log (`LogCommand` and `ImportedRecord` in NodeCore).
 
     /// Whether the operation goes through the log.
     @inlinable
@@ -45,7 +48,8 @@ public enum OperationCode: UInt8, Sendable {
     @inlinable
     public var isProgram: Bool { self == .execute || self == .query || self == .wait }
 
-    /// Leaders log it, and routers must not send it.
+    /// Whether the operation is the logged effect of a program. Only leaders create these, never
+    /// routers.
     @inlinable
     public var isEffect: Bool { self == .store || self == .result }
 
@@ -64,22 +68,23 @@ public enum OperationCode: UInt8, Sendable {
 }
 
 public struct OperationFlags: OptionSet, Hashable, Sendable {
-    /// The first release has all its flags in the low byte, and does not know the high byte.
+    /// Release 0.1 has all its flags in the low byte, and ignores the high byte.
     public var rawValue: UInt16
     public init(rawValue: UInt16) { self.rawValue = rawValue }
     /// Takes effect only when the record's sequencer is the expected one (`.zero`: no record).
     public static let conditional = OperationFlags(rawValue: 1)
     /// The response to a put or delete says whether a record existed before.
     public static let wantsPrevious = OperationFlags(rawValue: 2)
-    /// Read by a quorum round instead of the lease.
+    /// The leader confirms the read with a quorum instead of relying on its lease.
     public static let quorumRead = OperationFlags(rawValue: 4)
     /// The response to a get omits the value. Where records are returned with their kind and expiry
-    /// time, as also in lists, it omits all content except that of a claim.
+    /// time, as also in lists, it omits all content except the table id of a key that names a
+    /// table.
     public static let withoutValue = OperationFlags(rawValue: 8)
     /// An imported record is a tombstone.
     public static let tombstone = OperationFlags(rawValue: 16)
-    /// The former owner's record for the key was logged before this operation, or is older. Only
-    /// the new owner's leader sets this, never a router.
+    /// During a shard move: the former owner's record of the key was logged before this operation,
+    /// or is older. Only the new owner's leader sets this, never a router.
     public static let previousImported = OperationFlags(rawValue: 32)
     /// A `RequestNumber` follows the header.
     public static let numbered = OperationFlags(rawValue: 64)
@@ -94,7 +99,7 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     public static let watches = OperationFlags(rawValue: 2_048)
     /// Within a transaction: if this write fails, the whole transaction fails with its error.
     public static let abortsOnError = OperationFlags(rawValue: 4_096)
-    /// A claim that converts an inline hash: the new records keep the sequencer of the hash.
+    /// When an inline hash is converted to a table, the new records keep the sequencer of the hash.
     public static let keepsSequencer = OperationFlags(rawValue: 8_192)
 
     /// The flags in the byte at `ClientOperation.flagsOffset`.
@@ -111,8 +116,8 @@ public struct RequestNumber: Hashable, Sendable {
     public var router: UInt64
     /// Increases with each operation of the router, and wraps around.
     public var serial: UInt32
-    /// The low half of the only term in which the write may be logged. Other leaders refuse it, so
-    /// the write's outcome is certain once a later term has begun.
+    /// The low 32 bits of the only term in which the write may be logged. Other leaders refuse it,
+    /// so the write's outcome is certain once a later term has begun.
     public var leaderTerm: UInt32
 
     public init(router: UInt64, serial: UInt32, leaderTerm: UInt32) {
@@ -194,7 +199,7 @@ public struct ClientOperation {
     public var expected: Sequencer
     public var key: UnsafeRawBufferPointer
     public var value: UnsafeRawBufferPointer
-    /// The whole operation, header included.
+    /// The whole encoding, including the header.
     public var bytes: UnsafeRawBufferPointer
 
     /// Reads one operation and checks its lengths against `Limits`.
@@ -239,7 +244,7 @@ extension ByteWriter {
             number: number, expected: expected, key: key, value: value)
     }
 
-    /// Appends something in the layout of `OperationEncoding`.
+    /// Appends an operation or log command in the layout of `OperationEncoding`.
     public mutating func writeOperationEncoding(
         group: GroupID, shard: ShardID, epoch: Epoch, code: UInt8, flags: OperationFlags = [],
         recordFlags: UInt8 = 0, number: RequestNumber? = nil, expected: Sequencer? = nil,

@@ -24,7 +24,8 @@ public struct ClusterMap: Sendable {
     public private(set) var activeTables: [NamedTable] = []
     /// The shards of tables that are unknown, not active, or not completely covered by shards.
     private var loose = SortedRecords<TableID, LooseShards>()
-    /// The tables that are being created, by name. For look-up only.
+    /// The ids of the tables that are being created, by name. It is never iterated, so its order
+    /// does not matter.
     private var appearing: [Bytes: TableID] = [:]
     /// An update whose pieces have not all arrived.
     private var incoming: Incoming?
@@ -36,7 +37,7 @@ public struct ClusterMap: Sendable {
         public var table: Table
         public var index: ShardIndex
 
-        /// Where `key` lives.
+        /// Returns the shard, epoch and group that hold `key`.
         public func locate(key: UnsafeRawBufferPointer) -> ShardLocation {
             guard case .hash = table.partitioning else { return index.locate(key) }
             // Shards are split only between virtual ranges, so the rest of the key does not matter.
@@ -68,7 +69,8 @@ public struct ClusterMap: Sendable {
     private struct Incoming: Sendable {
         var update: MapUpdate
         var nextPiece: UInt32
-        /// Collects the pieces of a whole map. The array has exactly one element.
+        /// Collects the pieces of a full map in its only element; an array, because a struct cannot
+        /// contain itself. Empty for an incremental update.
         var map: [ClusterMap]
     }
 
@@ -105,12 +107,12 @@ public struct ClusterMap: Sendable {
                     isFull: piece.isFull, from: piece.from, to: piece.to, changes: []),
                 nextPiece: 0, map: piece.isFull ? [ClusterMap(scope)] : [])
         }
-        // The rest of an update of which the beginning was refused.
+        // Ignore the remaining pieces of an update whose first piece was refused.
         guard var held = incoming, held.nextPiece == piece.piece,
             held.update.isFull == piece.isFull, held.update.to == piece.to,
             held.update.from == piece.from
         else { return true }
-        // Held once, so that it is changed and not copied.
+        // Drop the second reference, so that the change below does not copy the map.
         incoming = nil
         held.nextPiece += 1
         if !piece.isFull {
@@ -130,7 +132,7 @@ public struct ClusterMap: Sendable {
     }
 
     private mutating func replace(with whole: consuming ClusterMap, at revision: Revision) {
-        // Leaders are soft state, newest term wins, whatever its source.
+        // Leaders are soft state: the newest term wins, whatever its source.
         let known = leaders
         let awaited = incoming
         self = whole
@@ -184,7 +186,8 @@ public struct ClusterMap: Sendable {
         return isConsistent
     }
 
-    /// Records who leads a group; false when something at least as new is known.
+    /// Records the leader of a group. Returns false if the map already has this or newer
+    /// information.
     @discardableResult
     public mutating func observeLeader(_ leader: GroupLeader) -> Bool {
         if let known = leaders[leader.group] {
@@ -206,7 +209,7 @@ public struct ClusterMap: Sendable {
         !appearing.isEmpty && appearing[Bytes(name)] != nil
     }
 
-    /// Where `key` of the active table of that name lives; nil when there is no such table.
+    /// Routes `key` in the active table of that name; nil if there is no such table.
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> Route?
     {
@@ -228,7 +231,7 @@ public struct ClusterMap: Sendable {
         if table.state == .active, activeTables[index].name == Bytes(table.name.utf8) {
             activeTables[index].table = table
         } else {
-            // Served under another name, or not any more.
+            // The table was renamed or is no longer active.
             loose.set(LooseShards(activeTables.remove(at: index).index), for: table.id)
         }
     }
@@ -301,7 +304,7 @@ extension [ClusterMap.NamedTable] {
         return position
     }
 
-    /// The first table whose name is not below `name`.
+    /// The index of the first table whose name is not below `name`.
     fileprivate func position(of name: UnsafeRawBufferPointer) -> Int {
         var low = 0
         var high = count

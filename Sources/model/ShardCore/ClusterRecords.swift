@@ -5,7 +5,7 @@ import KVBase
 /// A shard as the cluster map holds it. Invariant: the shards of a table tile its routed keys.
 public struct Shard: Hashable, Sendable {
     public enum State: UInt8, Sendable {
-        /// Being created in its group.
+        /// The shard is being created in its group.
         case creating = 1
         case active = 2
         case dropping = 3
@@ -53,7 +53,7 @@ public struct Shard: Hashable, Sendable {
 public struct Placement: Hashable, Sendable {
     public var replica: ReplicaID
     public var node: NodeID
-    /// Position of the data directory in the node's configuration.
+    /// The index of the data directory in the node's configuration.
     public var disk: UInt8
 
     public init(replica: ReplicaID, node: NodeID, disk: UInt8) {
@@ -78,7 +78,7 @@ public struct Placement: Hashable, Sendable {
 /// A replication group as the cluster map holds it.
 public struct Group: Hashable, Sendable {
     public enum State: UInt8, Sendable {
-        /// Its replicas are being created, or it has not had a leader yet.
+        /// The group's replicas are being created, or it has not had a leader yet.
         case creating = 1
         case active = 2
     }
@@ -93,7 +93,7 @@ public struct Group: Hashable, Sendable {
     /// replicas.
     public var isRaftGroup: Bool
 
-    /// Set in the encoded state of a quorum group.
+    /// The bit that marks a quorum group in the encoded state.
     private static let unledFlag: UInt8 = 128
 
     public init(
@@ -134,15 +134,15 @@ public struct Group: Hashable, Sendable {
 public struct Node: Hashable, Sendable {
     public var id: NodeID
     public var name: String
-    /// `host:port` for routers, peers and controllers.
+    /// The `host:port` at which routers, peers and controllers reach the node.
     public var rpcAddress: String
-    /// `host:port` of its admin HTTP server.
+    /// The `host:port` of the node's admin HTTP server.
     public var adminAddress: String
-    /// Failure domain; groups spread over zones where zones are given. May be empty.
+    /// The node's failure domain, or empty. The replicas of a group are spread over zones.
     public var zone: String
     /// Whether the node holds no replica and waits in the spare pool.
     public var isSpare: Bool
-    /// Number of its data directories.
+    /// The number of the node's data directories.
     public var diskCount: UInt8
 
     public init(

@@ -1,4 +1,4 @@
-// What a replica has found when it checked the collections of a shard.
+// The result of a replica's structural check of the collections in a shard.
 
 import KVBase
 

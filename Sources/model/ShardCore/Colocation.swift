@@ -1,21 +1,25 @@
-// What keeps the tables of a transaction in one group (docs/internals/rules.md#colocation). Format version 7.
+// Types that keep the tables of a transaction in one group (docs/internals/rules.md#colocation).
+// Format version 7.
 
 import KVBase
 
-/// A table's membership in a set of tables whose shards no rule separates.
+/// A table's membership in a colocation set: tables whose shards automatic moves never put into
+/// different groups.
 public struct Colocation: Hashable, Sendable {
     public static let clientBytesMax = 128
 
-    /// Equal for all tables of a set. A set may consist of a single table.
+    /// The id of the set, equal for all its tables. A set may consist of a single table.
     public var set: UInt32
-    /// An operator declared the set, so all its shards belong in one group. Otherwise a router saw a transaction.
+    /// Whether an operator declared the set, so that all its shards belong in one group. Otherwise
+    /// it was inferred from a transaction that a router saw.
     public var isDeclared = false
     /// The client that sent the transaction, or empty for a declared set.
     public var client = ""
-    /// A transaction was refused because a rule had separated its keys, and they are not together again yet.
+    /// Whether a transaction was refused because an automatic move had separated its keys, and they
+    /// are not in one group again yet.
     public var awaitsReunion = false
-    /// A restore or swap brought the table into its set, so the reunion gathers all shards of the set, whatever their
-    /// homes. Implies `awaitsReunion`.
+    /// Whether a restore or swap brought the table into its set, so that all shards of the set must
+    /// be moved into one group, wherever they were created. Implies `awaitsReunion`.
     public var isDisplaced = false
 
     public init(set: UInt32) { self.set = set }
@@ -37,7 +41,7 @@ public struct Colocation: Hashable, Sendable {
     }
 }
 
-/// How far a `MULTI` block without `WATCH` is atomic in a table.
+/// Which part of a `MULTI` block without `WATCH` is atomic in a table.
 public enum TransactionScope: UInt8, Sendable, CaseIterable, CustomStringConvertible {
     /// The whole block, which must therefore lie in one group.
     case block = 1
@@ -55,7 +59,7 @@ public struct TransactionLink: Hashable, Sendable {
 
     public var first: ShardID
     public var second: ShardID
-    /// The shards were in different groups.
+    /// Whether the transaction was refused because the shards were in different groups.
     public var isRefused: Bool
     /// The client's name for operators, at most `Colocation.clientBytesMax` bytes long.
     public var client: String

@@ -3,7 +3,7 @@
 import KVBase
 
 /// A Redis database number. Database 0 is the table `_keys`, and database N the table `_dbN`. Only
-/// database 0 contains tables, and claims on their names. The others need format version 6.
+/// in database 0 can a key name a table. The others need format version 6.
 public struct DatabaseID: Hashable, Sendable, CustomStringConvertible {
     public static let count = 16
     public static let all = (0..<count).map { DatabaseID($0)! }
@@ -41,9 +41,10 @@ public struct DatabaseID: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension Table {
-    /// The database whose keys it holds; nil for a table that clients can name.
+    /// The Redis database whose keys this system table holds; nil for a user table.
     public var database: DatabaseID? { DatabaseID(tableName: name) }
 
-    /// A database that always has exactly one shard, so that any of its keys can change atomically.
+    /// Whether this is a database that always has exactly one shard, so that any of its keys can
+    /// change atomically.
     public var isIndivisible: Bool { partitioning == .range && database?.hasTables == false }
 }

@@ -18,11 +18,13 @@ public struct Heat: Hashable, Sendable {
         self.time = time
     }
 
-    /// A plain request with a frame and a log entry of its own may take this many microseconds beyond its weight.
+    /// The CPU time, in microseconds, that a plain read or write may take beyond its weight if it
+    /// is not batched with others.
     private static let unbatched: (read: UInt64, write: UInt64) = (200, 2_000)
 
-    /// The same load in small requests: each request, each KiB, and the time that plain requests cannot explain.
-    /// Routers of all releases agree on the first two, whereas they weigh requests differently in `time`.
+    /// The load as an equivalent number of small requests: one per request and per KiB, plus the
+    /// CPU time that plain requests cannot explain. Routers of all releases agree on the first two,
+    /// whereas they weigh requests differently in `time`.
     public var smallRequests: UInt64 {
         let counted = NodeTime(
             reads: reads, writes: writes, bytesRead: writes == 0 ? bytes : 0,
@@ -94,7 +96,7 @@ public struct ShardHeat: Hashable, Sendable {
 
 /// The load that one client has put on a router since the router's previous report.
 public struct ClientHeat: Hashable, Sendable {
-    /// The client's name, or else its user.
+    /// The client's name, or its user name if it has none.
     public var name: String
     /// The load by shard. Shard `.none` collects what exceeded the limit on entries.
     public var shards: [ShardHeat]

@@ -1,4 +1,4 @@
-// Over which of a shard's keys its records or its load are spread, in a few words.
+// A compact summary of how a shard's bytes or load are distributed over its keys.
 
 import KVBase
 
@@ -7,9 +7,9 @@ import KVBase
 public struct KeySpread: Hashable, Sendable {
     /// The denominator of all shares.
     public static let whole: UInt64 = 1_000
-    /// The number of roughly equal parts into which the marks divide the weight.
+    /// The number of roughly equal parts into which the quantiles (`marks`) divide the weight.
     public static let parts: UInt64 = 4
-    /// The number of parts for the load of a node's costliest shards, which may be cut several ways.
+    /// The number of parts used for a node's costliest shards, which may be split at several keys.
     public static let fineParts: UInt64 = 16
 
     public struct Mark: Hashable, Sendable {
@@ -23,13 +23,14 @@ public struct KeySpread: Hashable, Sendable {
         }
     }
 
-    /// The marks in key order, ending with the greatest key that has any weight. Empty if unknown.
+    /// The quantiles in key order, ending with the greatest key that has any weight. Empty if
+    /// unknown.
     public private(set) var marks: [Mark]
 
     public init(_ marks: [Mark] = []) { self.marks = marks }
 
-    /// Keeps the sorted `candidates` that come closest to equal parts, and `greatest`, the last key
-    /// with any weight.
+    /// Keeps the sorted `candidates` that come closest to dividing `total` into equal parts, and
+    /// `greatest`, the last key with any weight. `own` is the weight of that key.
     public init(
         _ candidates: some Sequence<(key: Bytes, below: UInt64)>, greatest: Bytes, own: UInt64,
         of total: UInt64, parts: UInt64 = KeySpread.parts
@@ -52,7 +53,8 @@ public struct KeySpread: Hashable, Sendable {
         marks = chosen
     }
 
-    /// Estimates the share below `cut`, out of `whole`. Nil if the distribution is unknown.
+    /// Estimates the share of the weight below the key `cut`, out of `whole`. Nil if the
+    /// distribution is unknown.
     public func below(_ cut: Bytes) -> UInt64? {
         guard let last = marks.last else { return nil }
         guard compareBytes(cut, last.key) <= 0 else { return Self.whole }
@@ -60,7 +62,7 @@ public struct KeySpread: Hashable, Sendable {
         for mark in marks {
             let order = compareBytes(mark.key, cut)
             if order == 0 { return UInt64(mark.below) }
-            // Between two marks it may be anywhere: the middle is off by least.
+            // Between two marks the share is unknown, and the midpoint has the smallest error.
             if order > 0 { return (least + UInt64(mark.below)) / 2 }
             least = UInt64(mark.below)
         }

@@ -2,19 +2,22 @@
 
 import KVBase
 
-/// Covers the time since the previous report about the same peer, which is a second in most clusters.
+/// The latency and packet loss to one peer since the previous report about it, which is one second
+/// in most clusters.
 public struct LinkMeasurement: Hashable, Sendable {
-    /// A node with more peers reports them in turn, so that its links take about 600 bytes a second at most.
+    /// The most links in one report. A node with more peers reports them in turn, so that its links
+    /// take about 600 bytes a second at most.
     public static let countMax = 32
     static let byteCount = 20
 
     public var peer: NodeID
-    /// In whole microseconds. Nil while the link is down.
+    /// The round-trip time, in whole microseconds. Nil while the link is down.
     public var roundTrip: Nanoseconds?
-    /// TCP segments with data, and how many of them did not arrive.
+    /// The number of TCP data segments sent, and how many of them were lost.
     public var sent: UInt32
     public var lost: UInt32
-    /// How long ago an interruption began that has now ended, in whole milliseconds. Zero if none has ended.
+    /// If an outage of the link has just ended, how long ago it began, in whole milliseconds.
+    /// Otherwise zero.
     public var interruptionAge: Nanoseconds
 
     public init(

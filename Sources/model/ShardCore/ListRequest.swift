@@ -1,4 +1,4 @@
-// One page of a sorted list, asked of one group.
+// The request and response for one page of a sorted listing from one group.
 
 import KVBase
 
@@ -25,10 +25,11 @@ public struct ListRequest: Hashable, Sendable {
     /// The page's limits on the number of records, and on the bytes of keys and values.
     public var limit: UInt32
     public var bytesMax: UInt32
-    /// Only the number of records and the last key are wanted.
+    /// Whether to return only the number of records and the last key.
     public var isCountOnly: Bool
-    /// From `FormatVersion.incrementalCounts` on: a count to the end of the shards, in the order of routed keys, which lets a node skip
-    /// unchanged data. `from` and the page's `lastKey` are routed keys, both inclusive, and the count may exceed `limit`.
+    /// Whether to count to the end of the shards in the order of routed keys, which lets a node
+    /// skip unchanged data (`FormatVersion.incrementalCounts`). `from` and the page's `lastKey` are
+    /// then routed keys, both inclusive, and the count may exceed `limit`.
     public var isRoutedCount: Bool
 
     public init(
@@ -98,11 +99,12 @@ public struct ListedRecord: Hashable, Sendable {
 public struct ListPage: Hashable, Sendable {
     /// Records found; equals `records.count` unless only the count was asked for.
     public var count: UInt32
-    /// There may be records after `lastKey`: ask again from it, exclusively.
+    /// Whether more records may follow `lastKey`, from which the next request then continues
+    /// exclusively.
     public var hasMore: Bool
     /// The last key looked at; meaningful when `hasMore`.
     public var lastKey: Bytes
-    /// In order of key.
+    /// The records, in key order.
     public var records: [ListedRecord]
 
     public init(count: UInt32, hasMore: Bool, lastKey: Bytes, records: [ListedRecord]) {

@@ -7,7 +7,8 @@ import KVBase
 /// Requests that nodes do not time are counted, with fixed weights. The controller converts those to time with the
 /// measured `RequestPrice`. All nodes therefore use one unit, and plans can add costs up.
 public struct LoadCost: Hashable, Sendable {
-    /// In nominal nanoseconds. Every replica applies a write, and the leader also replicates it.
+    /// The assumed CPU time of each unit of work, in nanoseconds. Every replica applies a write,
+    /// and the leader also replicates it.
     enum Weights {
         static let read: UInt64 = 10_000
         static let byteRead: UInt64 = 3
@@ -29,7 +30,8 @@ public struct LoadCost: Hashable, Sendable {
         self.follower = follower
     }
 
-    /// All arguments are per second. `listed` is the number of records that lists return, where they are not timed.
+    /// Estimates the cost from request rates per second. `listed` is the number of records that
+    /// untimed list requests return.
     public init(
         reads: UInt64, writes: UInt64, bytesRead: UInt64 = 0, bytesWritten: UInt64 = 0,
         listed: UInt64 = 0

@@ -9,7 +9,7 @@ public struct GroupLoad: Hashable, Sendable {
     public var writes: UInt32
     public var cost: LoadCost
 
-    /// Without a `cost`, the requests are assumed to be small.
+    /// Without a `cost`, it is estimated from the request counts, assuming small requests.
     public init(group: GroupID, reads: UInt32, writes: UInt32, cost: LoadCost? = nil) {
         self.group = group
         self.reads = reads
@@ -20,7 +20,7 @@ public struct GroupLoad: Hashable, Sendable {
     public var operations: UInt64 { UInt64(reads) + UInt64(writes) }
 }
 
-/// Requests per second of one shard, and where in its keys they fall.
+/// The requests per second of one shard, and their distribution over its keys.
 public struct ShardLoad: Hashable, Sendable {
     /// Longer keys are not sampled, so that a report stays small.
     public static let sampledKeyBytesMax = 1_024
@@ -39,7 +39,7 @@ public struct ShardLoad: Hashable, Sendable {
     public var spread: KeySpread
     public var cost: LoadCost
 
-    /// Without a `cost`, the requests are assumed to be small.
+    /// Without a `cost`, it is estimated from the request counts, assuming small requests.
     public init(
         shard: ShardID, epoch: Epoch, reads: UInt32, writes: UInt32, median: Bytes? = nil,
         hottest: Bytes? = nil, hottestPercent: UInt8 = 0, spread: KeySpread = KeySpread(),
@@ -61,31 +61,32 @@ public struct ShardLoad: Hashable, Sendable {
 
 /// The load of everything that a node leads. It replaces the node's previous report.
 public struct LoadReport: Hashable, Sendable {
-    /// A report names the busiest shards only, so that its size has a bound.
+    /// The most shards in a report, which names only the busiest so that its size is bounded.
     public static let shardsMax = 64
-    /// Entries of `heat` are smaller than shard loads, so a report may have more of them.
+    /// The most entries in `heat`. They are smaller than shard loads, so a report may have more of
+    /// them.
     public static let heatMax = 1_024
-    /// The spreads of this many of the costliest shards have `KeySpread.fineParts` parts.
+    /// The number of costliest shards whose key distribution has `KeySpread.fineParts` parts.
     public static let fineSpreadsMax = 8
     public static let transactionalTablesMax = 1_024
 
     public var groups: [GroupLoad]
-    /// Costliest first; shards without a request are left out.
+    /// The shards that had requests, costliest first.
     public var shards: [ShardLoad]
     /// The load of the busiest shards, sent every ten seconds at the end of the heartbeat. Nodes of
     /// release 0.1 omit it.
     public var heat: [ShardHeat]
-    /// Nil below format version 6.
+    /// The node's CPU use and stalls. Nil below format version 6.
     public var vitals: NodeVitals?
     /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
     /// balancing does not wait for an upgrade to be finalized.
     public var transactionalTables: [TableID] = []
     /// The links to other nodes. Sent only with `timings`, as the last field of the heartbeat.
     public var links: [LinkMeasurement] = []
-    /// Nil below format version 7.
+    /// The measured CPU times. Nil below format version 7.
     public var timings: LoadTimings?
-    /// The groups whose `ACKS ALL` writes have failed for want of a replica that is still missing. Sent only with
-    /// `timings`.
+    /// The groups in which `ACKS ALL` writes have failed because a replica is still missing. Sent
+    /// only with `timings`.
     public var blockedGroups: [GroupID] = []
 
     public init(

@@ -4,13 +4,15 @@ import KVBase
 
 /// The measured part of a load report. All times are in microseconds.
 public struct LoadTimings: Hashable, Sendable {
-    /// The timed parts of the leader costs and heat times of the report, in the same order as those.
+    /// For each entry of the report's `groups`, `shards` and `heat`, in the same order, the part of
+    /// its leader cost or time that was measured rather than estimated.
     public var groups: [UInt32] = []
     public var shards: [UInt32] = []
     public var heat: [UInt32] = []
-    /// Since the previous report: the process's CPU time, without scripts, collection commands, lists and idle work.
+    /// The process's CPU time since the previous report, without scripts, collection commands,
+    /// lists and idle work.
     public var untimed: UInt32 = 0
-    /// Since the previous report: the `NodeTime.weight` of the requests that the node admitted.
+    /// The `NodeTime.weight` of the requests that the node admitted since the previous report.
     public var weight: UInt32 = 0
 
     public init() {}
@@ -36,8 +38,9 @@ public struct LoadTimings: Hashable, Sendable {
 }
 
 extension LoadReport {
-    /// Nodes add timed and counted work at the nominal price. This converts the counted part to CPU time. Measured
-    /// time stays as it is, or each change of the price would look like a change of load.
+    /// Returns the report with its estimated costs scaled by `price`; nodes estimate at the nominal
+    /// price. Measured time stays as it is, or each change of the price would look like a change of
+    /// load.
     public func priced(at price: RequestPrice) -> LoadReport {
         guard let timings else { return self }
         func convert(_ cost: inout LoadCost, timed: UInt32) {

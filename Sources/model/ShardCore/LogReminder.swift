@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// A committed entry that a replica has had on its disk.
+/// A committed log entry that a replica is known to have stored. The controller sends it to a
+/// registering node, which thereby detects a disk restored from an old copy.
 public struct LogReminder: Hashable, Sendable {
     static let byteCount = 20
 

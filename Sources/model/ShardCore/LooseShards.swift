@@ -1,4 +1,4 @@
-// Shards of a table that is not served yet, as they come: the pieces of a whole map bring shards
+// Buffers the shards of a table that is not served yet. The pieces of a full map deliver shards
 // before their table.
 
 import KVBase
@@ -69,7 +69,7 @@ struct LooseShards: Sendable {
         if let end = range.end { keys.append(contentsOf: end) }
     }
 
-    /// Forgets what later entries replaced; false when no shard is left.
+    /// Drops entries that later ones replaced or removed. Returns false if no shard is left.
     mutating func compact() -> Bool {
         // Mostly ids come in rising order, each once.
         if zip(entries, entries.dropFirst()).contains(where: {

@@ -1,13 +1,14 @@
-// A step of the cluster map, or all of it, in pieces that fit frames.
+// Incremental and full updates of the cluster map, divided into pieces that fit frames.
 
 import KVBase
 import QuorumCore
 
-/// A step of the cluster map from one revision to a later one, or the whole map.
+/// The changes of the cluster map from one revision to a later one, or the whole map.
 public struct MapUpdate: Hashable, Sendable {
     /// Whether this is the whole map, which replaces everything known before.
     public var isFull: Bool
-    /// The revision this step starts from; a subscriber at another revision asks for a full one.
+    /// The revision that the changes apply to. A subscriber at another revision asks for the whole
+    /// map.
     public var from: Revision
     public var to: Revision
     /// An update that exceeds a frame is sent in pieces, numbered from 0. They take effect
@@ -28,7 +29,7 @@ public struct MapUpdate: Hashable, Sendable {
         self.changes = changes
     }
 
-    /// A subscriber buffers the pieces of an update, so their number is bounded.
+    /// The most pieces of an incremental update, which a subscriber must buffer.
     static let stepPiecesMax: UInt32 = 64
 
     /// Divides the update into pieces that fit frames.
@@ -96,7 +97,8 @@ extension MapUpdate {
     }
 }
 
-/// Cuts a whole map into pieces that fit frames while it is walked, so that it is never held at once.
+/// Divides a whole map into frame-sized pieces as its records are added, so that it is never in
+/// memory at once.
 public struct MapPieces {
     private var piece: MapUpdate
     private var bytes = 0
@@ -108,7 +110,7 @@ public struct MapPieces {
         self.bytesMax = bytesMax
     }
 
-    /// Adds a change, and passes each full piece to `take`.
+    /// Adds a change, and passes each full piece to `emit`.
     public mutating func add(_ change: MapChange, _ take: (MapUpdate) -> Void) {
         let size = change.encodedBytesMax
         if bytes > 0, bytes + size > bytesMax {
@@ -121,7 +123,7 @@ public struct MapPieces {
         piece.changes.append(change)
     }
 
-    /// The last piece goes to `take`.
+    /// Passes the last piece to `emit`.
     public consuming func end(_ take: (MapUpdate) -> Void) {
         piece.isLast = true
         take(piece)

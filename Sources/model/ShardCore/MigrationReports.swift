@@ -49,10 +49,10 @@ public struct CopyReport: Hashable, Sendable {
     }
 }
 
-/// Why a replica does not start the copy of its group that it needs.
+/// The lack of disk space that keeps a replica from starting to receive its group's snapshot.
 public struct SpaceShortage: Hashable, Sendable {
     public var neededBytes: UInt64
-    /// What its disk can give to the copy.
+    /// The disk space that is available for the snapshot.
     public var availableBytes: UInt64
 
     public init(neededBytes: UInt64, availableBytes: UInt64) {
@@ -80,13 +80,13 @@ public struct ShardDigest: Hashable, Sendable {
     public var epoch: Epoch
     /// The log index of the `verify` command. Digests with the same index are comparable.
     public var index: LogIndex
-    /// Covers keys, sequencers, tombstones and values, in key order.
+    /// A hash of the keys, sequencers, tombstones and values, in key order.
     public var digest: UInt64
     public var records: UInt64
     /// The highest sequencer logged up to `index`, which is the recovery point at which a backup
     /// has the same records. Sent only with `NodeHeartbeat.backup`, and zero if unknown.
     public var floor = Sequencer.zero
-    /// Nil unless the command was `inspect`.
+    /// The result of checking the shard's collections. Nil unless the command was `inspect`.
     public var collections: CollectionReport?
 
     public init(
@@ -103,7 +103,8 @@ public struct ShardDigest: Hashable, Sendable {
         self.floor = floor
     }
 
-    /// Meaningful only for digests of the same index.
+    /// Whether both replicas have the same records. Meaningful only for digests of the same
+    /// `index`.
     public func hasSameRecords(as other: ShardDigest) -> Bool {
         digest == other.digest && records == other.records
     }

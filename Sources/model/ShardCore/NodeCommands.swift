@@ -11,13 +11,14 @@ public struct NodeCommand: Hashable, Sendable {
         /// Stand for election in `term` (see `Event.nominate` of the replication core).
         case nominate(GroupID, ReplicaID, Term)
         case transferLeadership(GroupID, to: ReplicaID)
-        /// Put a shard into a group, or remove it with its data, through the group's log.
+        /// Create an empty shard in a group, or drop it with its data, through the group's log.
         case createShard(Shard, Partitioning)
         case dropShard(Shard)
-        /// Host an empty replica that knows no members yet: the group's leader makes it a learner and
-        /// sends it everything.
+        /// Host an empty replica that knows no members yet. The group's leader will add it as a
+        /// learner and send it the data.
         case createLearner(Group, Placement)
-        /// To the group's leader: give the log to a replica that does not vote, or no longer.
+        /// To the group's leader: add or remove a learner, which receives the log but does not
+        /// vote.
         case addLearner(GroupID, Placement)
         case removeLearner(GroupID, ReplicaID)
         /// To the group's leader: make these the voters, by joint consensus.
@@ -30,12 +31,13 @@ public struct NodeCommand: Hashable, Sendable {
         /// durable nor replicated, so the controller repeats it.
         case holdCopy(GroupID, ShardID)
         /// To a replica of a group that permanently lost its majority: continue with only these
-        /// voters, above the term. Format version 2.
+        /// voters, in a term above the given one. Format version 2.
         case reform(GroupID, ReplicaID, Term, voters: [Placement])
         /// To a replica that was left out of a quorum recovery: keep all data, but stay inactive.
         /// Not durable, so the controller repeats it. Format version 2.
         case setAside(GroupID, ReplicaID, reason: String)
-        /// To the group's leader: an operation on one record, as from a client. Format version 2.
+        /// To the group's leader: apply this encoded `ClientOperation` on one record. Format
+        /// version 2.
         case write(Bytes)
         /// To the group's leader: log an empty batch as a backup watermark, and respond when it is
         /// committed. The backup is complete up to now once that is uploaded. Format version 4.
@@ -47,16 +49,17 @@ public struct NodeCommand: Hashable, Sendable {
         /// delete the shard if no longer listed. `isFirst` means that the replica was created with
         /// the table, and so lacks nothing. Format version 5.
         case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumPolicy, isFirst: Bool)
-        /// To one owner of a quorum shard being restored: keep sending these records to its owners
-        /// for `holdTime`. All of `awaited` must get each record. Not durable. Format version 5.
+        /// To one owner of a quorum shard being restored: keep sending these backed-up records to
+        /// its owners for `holdTime`. All of `awaited` must get each record. Not durable. Format
+        /// version 5.
         case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
         /// To the group's leader: respond with the group's current shards. Format version 5.
         case tellShards(GroupID)
-        /// To the group's leader: pause the copy to this member for `holdTime`. Not durable, so the
-        /// controller repeats it. Format version 6.
+        /// To the group's leader: pause the snapshot transfer to this member for `holdTime`. Not
+        /// durable, so the controller repeats it. Format version 6.
         case holdFill(GroupID, ReplicaID)
-        /// To a new replica: the nodes that it should copy its group from. Not durable, so the
-        /// controller repeats it. Format version 6.
+        /// To a new replica: the nodes from which it should pull its group's snapshot. Not durable,
+        /// so the controller repeats it. Format version 6.
         case fillFrom(GroupID, ReplicaID, sources: [NodeID])
         /// To the node that restores a shard: the backup to read. Not durable, so the controller repeats it. The
         /// outcome has the current read error, of which `storageFailed` is permanent. Format version 6.
@@ -76,7 +79,7 @@ public struct NodeCommand: Hashable, Sendable {
     public static let holdTime = Nanoseconds.seconds(3)
     public static let handoverCheckTime = Nanoseconds.milliseconds(500)
 
-    /// Names the command in its outcome. Unique per controller term.
+    /// Identifies the command in its `CommandOutcome`. Unique per controller term.
     public var id: UInt64
     public var action: Action
 
@@ -89,12 +92,13 @@ public struct NodeCommand: Hashable, Sendable {
 /// A controller's response to a heartbeat, also sent between heartbeats when there is work.
 public struct NodeCommands: Hashable, Sendable {
     public var controllerTerm: Term
-    /// The newest heartbeat received.
+    /// The sequence number of the newest heartbeat received from the node.
     public var sequence: UInt64
     public var commands: [NodeCommand]
     /// All upload assignments of the node, in order of group. Nil leaves them unchanged.
     public var assignments: [UploadAssignment]?
-    /// Time between uploads to the data backup; sent only with `assignments`. Nil: one second.
+    /// The time between uploads to the data backup, sent only with `assignments`. Nil means one
+    /// second.
     public var uploadInterval: Nanoseconds?
 
     public init(
@@ -351,7 +355,8 @@ public struct CommandOutcome: Hashable, Sendable {
     public var error: DatabaseError?
     /// After a fence: the highest sequencer that the group issued for the shard.
     public var floor: Sequencer
-    /// The response to `tellShards`. It may fill a frame, so the outcome is sent in its own.
+    /// The group's shards, if the command asked for them. They may fill a frame, so such an outcome
+    /// is sent in a frame of its own.
     public var shards: [ShardInventory]?
 
     public init(
@@ -379,7 +384,7 @@ public struct CommandOutcome: Hashable, Sendable {
         floor = try reader.readSequencer()
     }
 
-    /// The body of a frame. Precondition: only the last one has `shards`.
+    /// Encodes `outcomes` as the body of a frame. Precondition: only the last one has `shards`.
     public static func encode(_ outcomes: [CommandOutcome], into writer: inout ByteWriter) {
         writer.write(list: outcomes) { writer, outcome in outcome.encode(into: &writer) }
         guard let shards = outcomes.last?.shards else { return }
@@ -400,7 +405,7 @@ public struct CommandOutcome: Hashable, Sendable {
 }
 
 extension NodeCommand {
-    /// An upper bound on its encoded size.
+    /// An upper bound on the command's encoded size.
     var encodedBytesMax: Int {
         func bytes(_ range: KeyRange) -> Int { range.start.count + (range.end?.count ?? 0) }
         func bytes(_ placements: Int) -> Int { 64 + 9 * placements }

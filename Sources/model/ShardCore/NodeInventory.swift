@@ -1,4 +1,4 @@
-// Everything a node knows of the cluster by itself: what a map can be rebuilt from.
+// A node's own knowledge of the cluster, from which a lost cluster map can be rebuilt.
 
 import KVBase
 
@@ -6,14 +6,15 @@ import KVBase
 public enum ShardStanding: Hashable, Sendable {
     /// The group is the shard's only owner.
     case owned
-    /// The shard is frozen for a move to `to`. During a rollback, the records may be incomplete.
+    /// The shard is frozen for a move to `to`. During a rollback its records may be incomplete, and
+    /// `isWhole` is false.
     case fenced(to: GroupID, isWhole: Bool)
     /// The group serves the shard while copying its records from `from`. With `.none`, they come
     /// from a backup and the shard does not serve yet.
     case importing(from: GroupID)
 }
 
-/// A shard as a group's replicated state has it.
+/// A shard as recorded in its group's replicated state.
 public struct ShardInventory: Hashable, Sendable {
     public var shard: Shard
     public var partitioning: Partitioning
@@ -25,10 +26,11 @@ public struct ShardInventory: Hashable, Sendable {
         self.standing = standing
     }
 
-    /// Its records are still coming from a backup.
+    /// Whether the shard's records are still being restored from a backup.
     public var isRestoring: Bool { standing == .importing(from: .none) }
 
-    /// The group that has the missing records: `.none` for a backup, and nil if none are missing.
+    /// The group from which the shard's missing records are copied: `.none` for a backup, and nil
+    /// if none are missing.
     public var partner: GroupID? {
         switch standing {
         case .owned, .fenced(_, isWhole: true): nil
@@ -86,8 +88,8 @@ public struct ReplicaInventory: Hashable, Sendable {
     /// Whether a membership change is logged but not finished.
     public var isChanging: Bool
     public var shards: [ShardInventory]
-    /// A quorum replica otherwise looks like a group of one. Tools of format version 5 read this
-    /// from a final byte.
+    /// Whether the replica belongs to a quorum group, which would otherwise look like a Raft group
+    /// of one. It is encoded as an optional last byte, from format version 5.
     public var isLeaderless = false
 
     public init(
@@ -145,12 +147,13 @@ public struct ReplicaInventory: Hashable, Sendable {
     }
 }
 
-/// A node's inventory of its replicas. On the wire the head comes first, then each replica.
+/// A node's inventory of its replicas. On the wire the fields of `encodeHead` come first, then each
+/// replica.
 public struct NodeInventory: Hashable, Sendable {
     public var cluster: UInt64
-    /// The node as it registers.
+    /// The node's own record, as it sends it when registering.
     public var node: Node
-    /// The highest term of a controller that it obeyed since its start.
+    /// The highest controller term that the node has accepted since it started.
     public var controllerTerm: Term
     /// Whether an active controller currently responds to the node.
     public var isControlled: Bool
@@ -181,7 +184,7 @@ public struct NodeInventory: Hashable, Sendable {
         self.groups = groups
     }
 
-    /// Everything but the replicas.
+    /// Encodes everything but the replicas.
     public func encodeHead(into writer: inout ByteWriter) {
         writer.write(cluster)
         node.encode(into: &writer)
@@ -191,7 +194,7 @@ public struct NodeInventory: Hashable, Sendable {
         writer.write(list: nodes) { writer, node in node.encode(into: &writer) }
         writer.write(list: tables) { writer, table in table.encode(into: &writer) }
         writer.write(list: groups) { writer, group in group.encode(into: &writer) }
-        // Tools that do not know it take no more than that.
+        // Older tools do not read beyond this point.
         if !security.isEmpty { writer.write(security) }
     }
 

@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// A node introduces itself on every connection to a controller.
+/// The message with which a node introduces itself on every connection to a controller.
 public struct NodeRegistration: Hashable, Sendable {
-    /// From the identity file of the data directories; `.none` for a new or wiped node.
+    /// The node id from the identity file of the data directories; `.none` for a new or wiped node.
     public var node: NodeID
     /// The cluster id from the identity file, or 0 for a new node.
     public var cluster: UInt64
-    /// Random per process start.
+    /// A random id that changes with each start of the node's process.
     public var incarnation: UInt64
     public var name: String
     public var rpcAddress: String
@@ -20,14 +20,15 @@ public struct NodeRegistration: Hashable, Sendable {
     /// The program's version and formats, which come from the node's hello, not from this frame.
     public var version = ""
     public var formatVersions = FormatVersionRange.first
-    /// Not sent: filled in by the controller that receives it.
+    /// Where the node connected from. It is not sent, but filled in by the receiving controller.
     public var sighting: Sighting?
 
-    /// Where a controller sees a node.
+    /// The machine of a node, as a controller sees it on the node's connection.
     public struct Sighting: Hashable, Sendable {
-        /// Identifies the machine. Empty for the controller's own.
+        /// Identifies the node's machine. Empty if it is the controller's own machine.
         public var machine: String
-        /// The host at which others reach the machine. Nil while the controller's own is unknown.
+        /// The host at which others reach the machine. Nil for the controller's own machine while
+        /// its address is unknown.
         public var host: String?
 
         public init(machine: String, host: String?) {
@@ -116,11 +117,11 @@ public struct NodeAdmission: Hashable, Sendable {
     }
 }
 
-/// One data directory.
+/// The health and space of one data directory of a node.
 public struct DiskReport: Hashable, Sendable {
     public enum State: UInt8, Sendable {
         case healthy = 1
-        /// Probes take longer than the bound.
+        /// Latency probes of the disk exceed their threshold.
         case slow = 2
         /// A permanent error occurred. The state lasts until the node restarts.
         case failed = 3
@@ -134,7 +135,7 @@ public struct DiskReport: Hashable, Sendable {
 
     public var path: String
     public var state: State
-    /// Equal for directories of a node that share a file system; 0 when it is not known.
+    /// An id of the file system, equal for a node's directories that share one; 0 if it is unknown.
     public var fileSystem: UInt64
     /// The size of the file system.
     public var totalBytes: UInt64
@@ -163,19 +164,19 @@ public struct DiskReport: Hashable, Sendable {
 
 /// One member of a group, as the group's leader sees it.
 public struct MemberReport: Hashable, Sendable {
-    /// Raw values are on the wire.
+    /// The member's role in the group. Raw values are on the wire.
     public enum Role: UInt8, Sendable {
         case voter = 1
-        /// A voter of the membership that is being left.
+        /// A voter of only the old configuration during a joint-consensus change.
         case outgoing = 2
         case learner = 3
     }
 
     public var replica: ReplicaID
     public var role: Role
-    /// Its log is known to equal the leader's up to here.
+    /// The index up to which the member's log is known to match the leader's.
     public var match: LogIndex
-    /// Bytes of the snapshot under way that were sent; nil when none is.
+    /// The bytes sent so far of a snapshot for this member; nil if none is being sent.
     public var snapshotBytes: UInt64?
 
     public init(replica: ReplicaID, role: Role, match: LogIndex, snapshotBytes: UInt64?) {
@@ -214,9 +215,9 @@ public struct ReplicaReport: Hashable, Sendable {
 
     public enum State: UInt8, Sendable {
         case active = 1
-        /// Receiving a snapshot.
+        /// The replica is receiving a snapshot.
         case restoring = 2
-        /// It stopped: `failure` says why.
+        /// The replica has stopped, and `failure` says why.
         case failed = 3
     }
 
@@ -225,21 +226,24 @@ public struct ReplicaReport: Hashable, Sendable {
     public var role: Role
     public var state: State
     public var term: Term
-    /// The last entry in its log, which decides who may be nominated.
+    /// The term and index of the replica's last log entry, which decide who may be nominated as
+    /// leader.
     public var lastTerm: Term
     public var lastIndex: LogIndex
     public var commit: LogIndex
     public var applied: LogIndex
-    /// The leader it follows; `.none` when it knows none.
+    /// The leader that the replica follows; `.none` if it knows none.
     public var leader: ReplicaID
-    /// A leader that can serve: its own term's first entry is applied.
+    /// Whether the replica is a leader that has applied the first entry of its term, and so can
+    /// serve requests.
     public var isServing: Bool
     /// A leader's newest committed membership. Empty for other roles.
     public var members: [MemberReport]
-    /// Why it stopped, where its disk is not the reason.
+    /// Why the replica has stopped, unless its disk failed; otherwise empty.
     public var failure = ""
-    /// Set while it needs a copy of its group that does not fit. Only from format version 6 on:
-    /// older controllers would take the heartbeat for one with a backup report.
+    /// Set while the replica needs a snapshot that does not fit on its disk. Sent only from format
+    /// version 6 on, because older controllers would misread the heartbeat as having a backup
+    /// report.
     public var shortage: SpaceShortage?
     /// For a quorum group, the shards changed since the last heartbeat, or all on a new connection.
     public var ranges: [RangeReport] = []
@@ -275,8 +279,8 @@ public struct RangeReport: Hashable, Sendable {
     public var kept: UInt32
     /// The time of the oldest tombstone that cannot be purged yet, in Unix nanoseconds, or 0.
     public var oldestDelete: UInt64
-    /// From the shard's anti-entropy worker: the replicas that are unreachable, or have not been
-    /// compared since they were.
+    /// The replicas that are unreachable, or that anti-entropy has not compared since they were.
+    /// Only the replica that runs the shard's anti-entropy reports them.
     public var silent: [ReplicaID]
 
     public init(
@@ -316,7 +320,7 @@ public struct RangeReport: Hashable, Sendable {
 public struct ShardReport: Hashable, Sendable {
     public var shard: ShardID
     public var epoch: Epoch
-    /// Keys, values and record overhead, without the engine's own.
+    /// The size of the keys, values and record headers, without the engine's overhead.
     public var bytes: UInt64
     public var records: UInt64
     /// A routed key that halves the bytes; inside the shard and not its start. Nil when there is none.
@@ -337,7 +341,7 @@ public struct ShardReport: Hashable, Sendable {
     }
 }
 
-/// A group whose newest versions of records are dated ahead of the clocks.
+/// A group whose newest sequencers lie in the future, and by how much time.
 public struct DatedAhead: Hashable, Sendable {
     public var group: GroupID
     public var time: Nanoseconds
@@ -354,21 +358,23 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var incarnation: UInt64
     public var sequence: UInt64
     public var mapRevision: Revision
-    /// Longest turn of its event loop since the last heartbeat.
+    /// The longest iteration of the node's event loop since the last heartbeat.
     public var loopDelay: Nanoseconds
     public var disks: [DiskReport]
     public var replicas: [ReplicaReport]
     /// The shards whose figures changed since the last heartbeat, or all on a new connection.
     public var shards: [ShardReport]
-    /// Present about once a second.
+    /// The load of the groups that the node leads, included about once a second.
     public var load: LoadReport?
     public var copies: [CopyReport]
     public var digests: [ShardDigest]
-    /// The upgrade finalization (`ControllerRole.FormatVersions`) for which all disks are marked, or 0.
+    /// The number of the upgrade finalization (`ControllerRole.FormatVersions`) for which all disks
+    /// of the node have their version marker, or 0.
     public var marked: UInt64
     /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
     public var silentFollowers: [ReplicaID]?
-    /// The few groups led here that are furthest ahead. Sent only with `silentFollowers`.
+    /// The few groups led by this node whose sequencers are furthest in the future. Sent only with
+    /// `silentFollowers`.
     public var datedAhead: [DatedAhead] = []
     /// Nil from nodes that have no data backup destination, or do not support one.
     public var backup: BackupReport?
@@ -442,7 +448,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
         load?.encode(into: &writer)
         writer.write(list: copies) { writer, copy in copy.encode(into: &writer) }
         writer.write(list: digests) { writer, digest in digest.encode(into: &writer) }
-        // The first release ignores the following fields, and does not send them.
+        // Release 0.1 ignores the following fields, and does not send them.
         if marked != 0 || silentFollowers != nil { writer.write(marked) }
         guard let silentFollowers else { return }
         writer.write(list: silentFollowers) { writer, replica in writer.write(replica) }
@@ -617,7 +623,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
 }
 
 extension ByteReader {
-    /// Reads a byte or record count, bounded by `most` so that cluster-wide sums cannot overflow.
+    /// Reads a byte or record count, capped at `most` so that cluster-wide sums cannot overflow.
     mutating func readAmount(_ most: UInt64 = 1 << 44) throws(DatabaseError) -> UInt64 {
         min(try readUInt64(), most)
     }
@@ -634,7 +640,8 @@ extension ByteReader {
 }
 
 extension DatabaseError {
-    /// The goodbye of a node that shuts down cleanly. Part of the protocol: controllers compare against it, and
-    /// count any other end of the connection as a failure of the node.
+    /// The error with which a node closes its connection when it shuts down cleanly. Part of the
+    /// protocol: controllers compare against it, and count any other end of the connection as a
+    /// failure of the node.
     public static let nodeStops = DatabaseError(.unavailable, "the node stops")
 }

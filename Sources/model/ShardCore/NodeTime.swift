@@ -2,16 +2,17 @@
 
 import KVBase
 
-/// The CPU time that requests take on nodes. Most are timed. Those to quorum tables, and plain
-/// reads and writes below format version 7, are only counted, and share the remaining CPU time by
-/// weight.
+/// The CPU time that requests take on nodes. Most requests are timed. Those to quorum tables, and
+/// plain reads and writes below format version 7, are only counted, and share the remaining CPU
+/// time by weight.
 public struct NodeTime: Hashable, Sendable {
-    /// The weight of a write assumes this many replicas.
+    /// The replication factor that the weight of a write assumes.
     private static let replicas: UInt64 = 3
 
     /// The measured time, in nanoseconds.
     public var timed: UInt64
-    /// The weight of the untimed work on all replicas, in nominal nanoseconds.
+    /// The estimated time of the untimed work on all replicas, in nanoseconds by
+    /// `LoadCost.Weights`.
     public var weight: UInt64
 
     public init(timed: UInt64 = 0, weight: UInt64 = 0) {
@@ -29,7 +30,7 @@ public struct NodeTime: Hashable, Sendable {
             &+ bytesWritten &* (Weights.byteReplicated + Self.replicas * Weights.byteApplied)
     }
 
-    /// One request, with the bytes of its key and value.
+    /// Estimates the time of one request whose key and value total `bytes`.
     public init(isWrite: Bool, bytes: Int) {
         self =
             isWrite
@@ -37,7 +38,8 @@ public struct NodeTime: Hashable, Sendable {
             : NodeTime(reads: 1, bytesRead: UInt64(bytes))
     }
 
-    /// In nanoseconds, at the nominal price.
+    /// The measured plus the estimated time, in nanoseconds, without correction by a
+    /// `RequestPrice`.
     public var nominal: UInt64 { timed &+ weight }
 
     public static func += (left: inout NodeTime, right: NodeTime) {
@@ -54,15 +56,17 @@ public struct NodeTime: Hashable, Sendable {
 public struct RequestPrice: Hashable, Sendable {
     public static let nominal = RequestPrice(cpuTime: 0, weight: 0, over: .seconds(1))
 
-    /// This share of a core, in thousandths, is assumed to run at the nominal price. Without it, a few requests would be
-    /// blamed for all background work.
+    /// A load, in thousandths of a core, that is added at the nominal price when the price is
+    /// computed. Without it, a few requests would be charged for all background work.
     private static let assumedLoad: UInt64 = 5
     private static let bounds: ClosedRange<UInt64> = 100...10_000
 
-    /// In thousandths of the nominal price.
+    /// The price in thousandths of the nominal price, at which a unit of weight takes one
+    /// nanosecond.
     public let permille: UInt64
 
-    /// The nanoseconds that all nodes together used for untimed work during `period`, and the weight of that work.
+    /// Computes the price from the nanoseconds that all nodes together used for untimed work during
+    /// `period`, and the weight of that work.
     public init(cpuTime: UInt64, weight: UInt64, over period: Nanoseconds) {
         let assumed = UInt128(max(1, period.count / 1_000 * Self.assumedLoad))
         let ratio = 1_000 * (UInt128(cpuTime) + assumed) / (UInt128(weight) + assumed)

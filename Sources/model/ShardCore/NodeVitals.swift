@@ -19,7 +19,7 @@ public struct NodeVitals: Hashable, Sendable {
     /// CPU time of the whole process, in thousandths of its quota. Zero without a quota.
     public var quotaUse: UInt32 = 0
 
-    /// In thousandths of the CPU time that the node may use: one core for requests, or its quota.
+    /// The node's CPU use, in thousandths of what it may use: one core for requests, or its quota.
     public var utilization: UInt32 { max(cpu, quotaUse) }
 
     public init(window: Nanoseconds = .seconds(1), cpu: UInt32 = 0, stalled: UInt32 = 0) {

@@ -41,9 +41,10 @@ public enum QuotaResource: String, Sendable, CaseIterable {
     case requests, bytes
 }
 
-/// A number for each resource.
+/// An amount for each resource that a quota limits: requests and bytes.
 public struct QuotaAmounts: Hashable, Sendable {
-    /// Low enough that a product with `QuotaShare.whole` fits 63 bits.
+    /// The largest amount, which is low enough that its product with `QuotaShare.whole` fits 63
+    /// bits.
     public static let max: UInt64 = 1 << 40
 
     public var requests: UInt64
@@ -103,9 +104,10 @@ public struct QuotaShare: Hashable, Sendable {
     public static let whole: UInt64 = 1_000_000
 
     public var quota: Quota
-    /// Millionths of each limit, at least 1.
+    /// The router's share of each limit, in millionths and at least 1.
     public var parts: QuotaAmounts
-    /// Computed without a report from this router. A router that already has a share keeps that one.
+    /// Whether the share was computed without a report from this router. A router that already has
+    /// a share ignores a provisional one.
     public var isProvisional: Bool
 
     public init(_ quota: Quota, parts: QuotaAmounts, isProvisional: Bool = false) {
@@ -131,9 +133,9 @@ public struct QuotaShare: Hashable, Sendable {
 public struct QuotaUsage: Hashable, Sendable {
     public var subject: QuotaSubject
     public var used: QuotaAmounts
-    /// What it used, or the whole limit if its share was too small.
+    /// The amount that the router used, or the whole limit if its share was too small.
     public var demand: QuotaAmounts
-    /// Commands, by the resource that was exhausted.
+    /// The number of refused commands, by the resource that was exhausted.
     public var refused: QuotaAmounts
 
     public init(

@@ -3,7 +3,8 @@
 
 import KVBase
 
-/// Marks the id of a stream. The ids of groups, tables and replicas never reach this bit.
+/// The bit that marks a group or table id as that of a quorum replica's backup stream. The ids of
+/// real groups, tables and replicas never reach it.
 private let streamBit: UInt32 = 1 << 31
 
 extension GroupID {
@@ -25,8 +26,9 @@ extension ReplicaID {
     public init(stream: TableID) { self.init(stream.rawValue & ~streamBit) }
 }
 
-/// Keys in a stream are the table (4 bytes, big-endian) and the virtual range (2 bytes). That alone
-/// is the key of the range's agreed floor; a record adds the byte 1 and the user's key.
+/// The keys under which the data backup stores a quorum replica's data. They start with the table
+/// (4 bytes, big-endian) and the virtual range (2 bytes). That alone is the key of the range's
+/// agreed floor; a record adds the byte 1 and the user's key.
 public enum StreamKey {
     private static let markOffset = 6
 
@@ -49,7 +51,7 @@ public enum StreamKey {
 
     /// Returns the key of the agreed floor for a stream key or bound.
     public static func ofFloor(_ key: Bytes) -> Bytes {
-        // The first virtual range begins with the lowest key that there is.
+        // The first virtual range begins with the empty key.
         Bytes((key + [0, 0]).prefix(markOffset))
     }
 
@@ -70,7 +72,7 @@ public enum StreamKey {
         return stored
     }
 
-    /// Returns nil for the key of a floor.
+    /// Converts a stream key to the record's routed key. Returns nil for the key of a floor.
     public static func routedKey(_ key: Bytes) -> Bytes? {
         key.count > markOffset ? Bytes(stored(key)[4...]) : nil
     }

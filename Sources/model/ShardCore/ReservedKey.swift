@@ -17,7 +17,8 @@ public enum ReservedKey {
         key.count >= 8 && UInt64(bigEndian: key.loadUnaligned(as: UInt64.self)) == prefixWord
     }
 
-    /// `slot`: that of the collection's key in a sharded database, otherwise 0.
+    /// Returns the key of a collection's page. `slot` is the hash slot of the collection's key in a
+    /// sharded database, and otherwise 0.
     public static func page(_ number: UInt32, of owner: UInt64, slot: UInt16) -> Bytes {
         var writer = ByteWriter(reserving: ownerEnd + 4)
         writer.writeRaw(prefix)
@@ -27,7 +28,8 @@ public enum ReservedKey {
         return writer.take()
     }
 
-    /// An empty `digest` names the index of all scripts.
+    /// Returns the key of a stored script. An empty `digest` gives the key of the index of all
+    /// scripts.
     public static func script(_ digest: Bytes) -> Bytes {
         page(0, of: scriptOwner, slot: 0).prefix(ownerEnd) + digest
     }

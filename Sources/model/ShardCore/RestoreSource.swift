@@ -6,7 +6,7 @@ public struct RestoreSource: Hashable, Sendable {
     public struct Credentials: Hashable, Sendable {
         public var access: String
         public var secret: String
-        /// Empty unless the credentials are temporary.
+        /// The session token, which is empty unless the credentials are temporary.
         public var token: String
 
         public init(access: String = "", secret: String = "", token: String = "") {
@@ -16,9 +16,10 @@ public struct RestoreSource: Hashable, Sendable {
         }
     }
 
-    /// Held only in memory: never stored or logged.
+    /// The secrets needed to read the backup. They are held only in memory, and never stored or
+    /// logged.
     public struct Secrets: Hashable, Sendable, CustomStringConvertible {
-        /// For S3; empty for a directory.
+        /// The S3 credentials; empty for a directory.
         public var credentials: Credentials
         /// The lines of an encryption key file; empty for none.
         public var keys: String
@@ -38,7 +39,7 @@ public struct RestoreSource: Hashable, Sendable {
     /// A directory or `s3://` URL, opened only with `secrets`. Empty: the daemon's own backup destination.
     public var location: String
     public var secrets: Secrets
-    /// Changes after a gap in the backup are restored too.
+    /// Whether changes after a gap in the backup are restored too.
     public var skipsGaps: Bool
 
     public init(

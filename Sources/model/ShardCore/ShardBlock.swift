@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Where a routed key lives.
+/// The shard that holds a routed key, with its epoch and group.
 public struct ShardLocation: Hashable, Sendable {
     public var shard: ShardID
     public var epoch: Epoch
@@ -15,8 +15,9 @@ public struct ShardLocation: Hashable, Sendable {
     }
 }
 
-/// Neighbouring shards in order: 16 bytes each, the bytes of their start keys, and eight bytes of
-/// every eighth key side by side, in allocations of exactly that size.
+/// A packed run of adjacent shards: a leaf of a `ShardIndex`. It holds 16 bytes per shard, the
+/// start keys, and an 8-byte search prefix of every eighth key, in allocations of exactly that
+/// size.
 ///
 /// Invariants: the start keys rise strictly. A block that is searched is sealed, and is replaced
 /// whole when a start key changes; a location is changed in place.
@@ -164,7 +165,7 @@ struct ShardBlock: Sendable {
     }
 }
 
-/// Eight bytes of a key as a number that is ordered as they are.
+/// Eight bytes of a key as an integer that sorts like those bytes, for fast comparison.
 enum KeyWord {
     /// The bytes from `offset` on, padded with zeros. If two keys agree before `offset`, the one
     /// with the lower word is lower. Equal words decide nothing.
@@ -183,5 +184,5 @@ enum KeyWord {
     }
 }
 
-/// What an array's buffer holds besides its elements.
+/// The overhead of an array's heap buffer, in bytes.
 let arrayHeaderBytes = 32

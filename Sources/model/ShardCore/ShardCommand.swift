@@ -10,8 +10,8 @@ public enum ShardCommand: Hashable, Sendable {
     /// Cuts the shard of this epoch in two at a routed key: it keeps the keys below, the new shard
     /// `into` gets the others. Both have the next epoch; no record moves.
     case split(ShardID, Epoch, at: Bytes, into: ShardID)
-    /// From here on the group refuses writes and plain reads of the shard: `to` takes over with the
-    /// next epoch.
+    /// From this log entry on, the group refuses writes and plain reads of the shard, which `to`
+    /// takes over with the next epoch.
     case fence(ShardID, Epoch, to: GroupID)
     /// The group takes the shard over with the shard's epoch. `from`: the group whose records are
     /// still to be copied; `.none` when there are none. `floor`: the highest sequencer that the
@@ -36,16 +36,17 @@ public enum ShardCommand: Hashable, Sendable {
     /// The group takes over the shard at the shard's epoch, with records from a backup. It serves
     /// no requests until `finish`. Format version 4.
     case restore(Shard, Partitioning, from: ArchivedRecords)
-    /// After a quorum recovery lost commands, the group owns the shard as the map has it, with any
-    /// records of these keys from lower epochs. Its records outside the range are frozen, those
-    /// above it under `next`, the id of the map's next shard. Format version 5.
+    /// After a quorum recovery lost commands, makes the group own the shard as the map has it,
+    /// including any records of these keys from lower epochs. The group's records outside the range
+    /// are frozen; those above it get the shard id `next`, that of the map's next shard. Format
+    /// version 5.
     case adopt(Shard, Partitioning, next: ShardID)
     /// Raises all shards that the group owns of the table to this epoch, so that requests routed by an older
     /// map are rejected. Format version 6.
     case raiseEpoch(TableID, to: Epoch)
-    /// Deletes the records of an owned shard, except for the claims of the tables that `keeping` names. Unlike the other
-    /// commands it is not idempotent. Only the leader of `term` logs it, because a later one may have logged claims that
-    /// `keeping` lacks. Format version 6.
+    /// Deletes the records of an owned shard, except for the keys in `keeping`, which name tables.
+    /// Unlike the other commands it is not idempotent. Only the leader of `term` logs it, because a
+    /// later one may have logged table names that `keeping` lacks. Format version 6.
     case flush(ShardID, Epoch, term: Term, keeping: [Bytes])
     /// Like `verify`, and every replica also checks the structure of the shard's collections. Format version 7.
     case inspect(ShardID, Epoch)
@@ -213,8 +214,8 @@ extension KeyRange {
     /// The total size of the range's bounds.
     public var byteCount: Int { start.count + (end?.count ?? 0) }
 
-    /// Why these bounds are too long at format version `formatVersion`, or nil: a command would exceed a
-    /// group's log entry, or a metadata record would exceed `recordBytesMax`.
+    /// Returns an error if these shard bounds are too long: a command with them would exceed a log
+    /// entry at `formatVersion`, or a metadata record would exceed `recordBytesMax`.
     public func objection(at formatVersion: FormatVersion, recordBytesMax: Int = .max)
         -> DatabaseError?
     {
@@ -233,7 +234,7 @@ extension KeyRange {
         )
     }
 
-    /// The most bytes besides the bounds in a command, and in a record with an operation's texts.
+    /// Upper bounds on what a shard command and a metadata record hold besides the shard's bounds.
     private static let commandBytes = 256
     private static let recordBytes = 16 << 10
 }

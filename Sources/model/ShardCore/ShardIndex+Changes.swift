@@ -1,7 +1,7 @@
-// Changes of a table's shards, taken over as one: the shards tile before and after.
+// Applies a batch of shard changes atomically. The shards tile the table before and after.
 //
-// Since they do, shards that are set cover exactly what shards that are replaced covered. So the
-// ranges of the new ones show where to look, and no index by id is needed.
+// The new shards therefore cover exactly the keys of those that they replace. So their ranges show
+// where to look, and no index by id is needed.
 
 import KVBase
 
@@ -33,7 +33,7 @@ extension ShardIndex {
         return true
     }
 
-    /// One change per id, in order of id.
+    /// Returns the last change for each id, in order of id.
     private static func lastWords(_ changes: [ShardChange]) -> [ShardChange] {
         // The sort is stable, so that the last change of each id wins.
         var words: [ShardChange] = []
@@ -78,7 +78,7 @@ extension ShardIndex {
             replaced.append(id)
             last = next(last)
         }
-        // The old ones end at the end of the key space, the new ones must too.
+        // If the old shards reach the end of the key space, the new ones must too.
         guard start(of: last) != nil || end == nil else { return nil }
         return shards
     }
@@ -86,10 +86,10 @@ extension ShardIndex {
     /// Replaces the shards whose ranges a run of adjacent shards covers.
     private mutating func put(_ run: ArraySlice<Shard>) {
         guard let head = run.first, let tail = run.last else { return }
-        // Looked for again: the run before this one may have moved them to another block.
+        // Search again, because the previous run may have moved these shards to another block.
         let first = head.range.start.withUnsafeBytes { position(of: $0) }
         if run.count == 1, start(of: next(first)) == tail.range.end {
-            // Moved, or of a new epoch.
+            // Only the shard's group or epoch has changed.
             return relocate(first, to: Self.location(head))
         }
         let last =
@@ -130,7 +130,8 @@ extension ShardIndex {
         return result
     }
 
-    /// Scans all shards, so it is called only for known ids that are not where they were expected.
+    /// Whether any of `ids` is in the index. It scans all shards, so it is called only for known
+    /// ids that are not where they were expected.
     private func contains(anyOf ids: [ShardID]) -> Bool {
         guard !ids.isEmpty else { return false }
         return blocks.contains { block in

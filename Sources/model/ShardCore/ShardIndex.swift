@@ -2,10 +2,11 @@
 
 import KVBase
 
-/// All shards of one table: 16 bytes per shard beyond its start key, and two for the blocks.
+/// Maps the routed keys of one table to its shards. It takes about 18 bytes per shard, plus the
+/// start key.
 ///
-/// Look-up goes over the blocks by eight bytes of their first keys, kept side by side, then over
-/// one block: most of its steps are within few cache lines. A split, a merge or a move touches a block or two.
+/// A lookup searches the 8-byte prefixes of the blocks' first keys, and then one block, so most
+/// steps stay within a few cache lines. A split, merge or move touches one or two blocks.
 ///
 /// Invariant: starts rise; the first is empty; each shard ends where the next starts, the last at
 /// the end of the key space. So the shards tile the table.
@@ -22,7 +23,8 @@ public struct ShardIndex: Sendable {
     /// For each block, the `KeyWord` of its first key after the common prefix.
     private var fences: [UInt64] = []
     public private(set) var count = 0
-    /// No id in this index was ever higher, so a new shard needs no search.
+    /// The highest shard id that this index has ever held. A higher one is new, and needs no
+    /// search.
     var highestID = ShardID.none
 
     init() {}
@@ -31,7 +33,7 @@ public struct ShardIndex: Sendable {
     public init?(tiling shards: [Shard]) {
         var loose = LooseShards()
         for shard in shards { loose.set(shard) }
-        // Twice the same id is an overlap, not a replacement.
+        // A repeated id is an overlap, not a replacement.
         guard let index = loose.tiling(), index.count == shards.count else { return nil }
         self = index
     }
@@ -44,13 +46,14 @@ public struct ShardIndex: Sendable {
 
     // MARK: Look-up
 
-    /// The shard that holds `routedKey`. Precondition: not empty.
+    /// Returns the shard that holds `routedKey`. Precondition: the index is not empty.
     public func locate(_ routedKey: UnsafeRawBufferPointer) -> ShardLocation {
         let block = blockIndex(of: routedKey)
         return blocks[block].entries[blocks[block].slot(of: routedKey)].location
     }
 
-    /// The shard that holds `routedKey`, and the routed key at which it ends; nil: the last one.
+    /// Returns the shard that holds `routedKey`, and the routed key at which it ends, which is nil
+    /// for the last shard.
     public func locateWithEnd(_ routedKey: UnsafeRawBufferPointer) -> (ShardLocation, end: Bytes?) {
         let position = position(of: routedKey)
         return (self[position], start(of: next(position)))
@@ -106,7 +109,7 @@ public struct ShardIndex: Sendable {
             : Position(block: position.block + 1, slot: 0)
     }
 
-    /// Nil at the end.
+    /// Returns the start key of the shard at `position`, or nil for the end position.
     func start(of position: Position) -> Bytes? {
         position.block < blocks.count ? blocks[position.block].start(position.slot) : nil
     }
@@ -128,7 +131,7 @@ public struct ShardIndex: Sendable {
             (blocks[first.block], 0..<first.slot), (new, 0..<new.count),
         ]
         if !tail.isEmpty { parts.append((blocks[last.block], tail)) }
-        // Little is left: it moves in with a neighbour.
+        // Few shards are left, so merge them with a neighbouring block.
         if kept < ShardBlock.entriesMin {
             if let left = neighbour(range.lowerBound - 1, room: kept) {
                 parts.insert((left, 0..<left.count), at: 0)
@@ -145,7 +148,7 @@ public struct ShardIndex: Sendable {
         replace(range, with: merged.cut(), countChange: countChange)
     }
 
-    /// Returns the block at index `index` if `room` more shards fit in it.
+    /// Returns the block at `index` if `extra` more shards fit in it.
     private func neighbour(_ index: Int, room: Int) -> ShardBlock? {
         guard blocks.indices.contains(index),
             blocks[index].count + room <= ShardBlock.entriesMax
@@ -171,8 +174,8 @@ public struct ShardIndex: Sendable {
 
     private func commonPrefix() -> Int {
         guard blocks.count > 2, let last = blocks.last else { return 0 }
-        // The first key of the first block is empty. What second and last have in common, all
-        // between them have.
+        // The first key of the first block is empty. All blocks from the second to the last share
+        // the common prefix of those two.
         let a = blocks[1].keys[blocks[1].keyRange(0)]
         let b = last.keys[last.keyRange(0)]
         return commonByteCount(a, b)

@@ -124,7 +124,7 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
         chunks.insert(tail, at: chunk + 1)
     }
 
-    /// Puts two neighbours together when they fill half a chunk at most.
+    /// Merges a chunk with the next one if together they fill at most half a chunk.
     @inlinable
     mutating func unite(_ chunk: Int) {
         guard chunk + 1 < chunks.count,

@@ -5,9 +5,9 @@ import QuorumCore
 
 /// The storage engine of a group, and so of the tables placed on it.
 public enum EngineKind: UInt8, Sendable, CaseIterable, CustomStringConvertible {
-    /// Log-structured merge tree (RocksDB): write heavy.
+    /// A log-structured merge tree (RocksDB), for write-heavy tables.
     case lsm = 1
-    /// B+ tree (LMDB): read heavy.
+    /// A B+ tree (LMDB), for read-heavy tables.
     case btree = 2
 
     public var description: String { self == .lsm ? "LSM" : "BTREE" }
@@ -17,14 +17,15 @@ public enum EngineKind: UInt8, Sendable, CaseIterable, CustomStringConvertible {
 public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
     /// The routed key is the key: neighbours stay together, lists touch few shards.
     case range
-    /// Consistent hashing: the routed key is a 2-byte virtual range, then the key. Each virtual
-    /// range is a shard of its own, so that adding a group moves only its share. 2...4096.
+    /// Consistent hashing: the routed key is a 2-byte virtual range, then the key. Each of the 2 to
+    /// 4,096 virtual ranges is a shard of its own, so that adding a group moves only its share.
     case hash(virtualRanges: UInt16, by: HashFunction = .key)
 
     public enum HashFunction: Sendable {
-        /// `stableHash` of the whole key.
+        /// Hashes the whole key with `stableHash`.
         case key
-        /// `HashSlot`, so that keys with the same hash tag share a shard. Format version 6.
+        /// Hashes to a Redis `HashSlot`, so that keys with the same hash tag share a shard. Format
+        /// version 6.
         case slot
     }
 
@@ -57,7 +58,7 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The bytes of a routed key that precede the user's key.
+    /// The number of bytes that precede the user's key in a routed key.
     @inlinable
     public var prefixByteCount: Int { if case .range = self { 0 } else { 2 } }
 
@@ -104,10 +105,10 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
 /// A table as the cluster map holds it.
 public struct Table: Hashable, Sendable {
     public enum State: UInt8, Sendable {
-        /// Its shards are being created; not yet visible to clients.
+        /// The table's shards are being created, and clients cannot see it yet.
         case creating = 1
         case active = 2
-        /// Refused to clients; its shards are being removed.
+        /// The table's shards are being removed, and its requests are refused.
         case dropping = 3
         /// The table is being restored from a backup, and no map shows it.
         case restoring = 4
@@ -121,25 +122,26 @@ public struct Table: Hashable, Sendable {
     public var name: String
     public var partitioning: Partitioning
     public var engine: EngineKind
-    /// Replicas of the groups it lives on: 3 or 5 (1 for development clusters).
+    /// The replication factor of the table's groups: 3 or 5, or 1 in development clusters.
     public var replicas: UInt8
     public var state: State
     /// The acknowledgement level of writes that do not specify one.
     public var acks: WriteAcks
     /// Set for a quorum table, which lives on leaderless groups. Nil for a Raft table.
     public var quorum: QuorumPolicy?
-    /// It was an inline hash, so DEL needs only the permission to write. Recorded from format
-    /// version 6 on.
+    /// Whether the table was converted from an inline hash, so that DEL needs only the permission
+    /// to write. Recorded from format version 6 on.
     public var isConvertedHash = false
     /// When a swap gave it this name, in Unix milliseconds; 0 if it was never swapped. Increases with each
     /// swap. Format version 6.
     public var renamedAt: UInt64 = 0
-    /// Nil if rules may spread the table. Format version 7.
+    /// The set of tables that must stay in one group with this one; nil if the table may be spread.
+    /// Format version 7.
     public var colocation: Colocation?
-    /// How far a `MULTI` block is atomic in this table. Format version 7.
+    /// Which part of a `MULTI` block is atomic in this table. Format version 7.
     public var transactionScope = TransactionScope.block
 
-    /// Set in the encoded state if options follow that the first release does not have.
+    /// The bit that is set in the encoded state if options follow, which release 0.1 does not have.
     private static let optionsFlag: UInt8 = 128
 
     public init(
@@ -156,7 +158,8 @@ public struct Table: Hashable, Sendable {
         self.quorum = quorum
     }
 
-    /// Omits the options if they all have the values of the first release.
+    /// Encodes the table. Options are omitted if all have their defaults, so that release 0.1 can
+    /// read it.
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(name)

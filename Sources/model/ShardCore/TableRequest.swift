@@ -22,7 +22,8 @@ public struct QuorumTableOptions: Hashable, Sendable {
         self.isWeak = isWeak
     }
 
-    /// Read and write quorums default to a majority. The error says what to request instead.
+    /// Returns the policy for `copies` replicas, in which unset quorums are majorities. Throws if
+    /// it is invalid, saying what to request instead.
     public func policy(copies: Int) throws(DatabaseError) -> QuorumPolicy {
         let policy = QuorumPolicy(
             copies: copies, writes: writes ?? copies / 2 + 1, reads: reads ?? copies / 2 + 1,
@@ -51,8 +52,9 @@ public struct QuorumTableOptions: Hashable, Sendable {
 }
 
 public enum TableRequest: Hashable, Sendable {
-    /// `splitPoints`: start keys of the second and later shards of a RANGE table, in ascending
-    /// order. `ifMissing`: an existing table of the name is success (what HSET on a new name asks).
+    /// Creates a table. `splitPoints` are the start keys of the second and later shards of a RANGE
+    /// table, in ascending order. With `ifMissing`, which HSET on a new name sets, an existing
+    /// table counts as success.
     case create(
         name: String, partitioning: Partitioning, engine: EngineKind, replicas: UInt8?,
         splitPoints: [Bytes], ifMissing: Bool, acks: WriteAcks = .majority,
@@ -83,7 +85,7 @@ public enum TableRequest: Hashable, Sendable {
         case .create(
             let name, let partitioning, let engine, let replicas, let splits, let ifMissing,
             let acks, let quorum):
-            // The second form is that of tables with options, the third that of quorum tables.
+            // Kind 5 is a table with an acknowledgement level, and kind 6 a quorum table.
             writer.write(UInt8(quorum != nil ? 6 : acks == .majority ? 1 : 5))
             writer.write(name)
             partitioning.encode(into: &writer)

@@ -25,20 +25,20 @@ public struct Transaction {
     public var watched: [Watched]
     /// The operations run in order and see earlier effects. Lists and transactions are not allowed.
     public var operations: [ClientOperation]
-    /// Only in a request, from format version 6: an `execute`, whose keys `operations` do not use. It is encoded and
-    /// answered after them.
+    /// An `execute` operation, whose keys `operations` do not use. It is encoded and answered after
+    /// them. Only in a request, from format version 6.
     public private(set) var program: ClientOperation?
-    /// Only in a log, in place of `program`.
+    /// The program's `result` operation, which replaces `program` in the log.
     public private(set) var result: ClientOperation?
     /// The program's `store` and `delete` operations. They are encoded after `result`, and have no answers.
     public private(set) var effects: [ClientOperation] = []
 
-    /// The length of the encoded list.
+    /// The number of operations in the encoding, including the program and its effects.
     public var encodedCount: Int {
         operations.count + (program == nil && result == nil ? 0 : 1) + effects.count
     }
 
-    /// Reads to the end, and checks all lengths and counts against `Limits`.
+    /// Decodes the rest of `reader`, and checks all lengths and counts against `Limits`.
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         watched = try reader.readList(elementBytesMin: 28) { (reader) throws(DatabaseError) in
             let watched = Watched(

@@ -6,12 +6,14 @@ import KVBase
 /// Assigns a node's replica to upload the changes that its group applies.
 public struct UploadAssignment: Hashable, Sendable {
     public var group: GroupID
-    /// Increases with each reassignment. A replica obeys the highest number that it has seen.
+    /// The number of this assignment, which increases with each reassignment. A replica obeys the
+    /// highest number that it has seen.
     public var number: UInt64
     /// The last uploaded entry known to the controller, or `.none`. Later uploads that the node
     /// knows of count as well.
     public var stored: LogIndex
-    /// That entry's term, since a quorum recovery may put another entry at the same index.
+    /// The term of the entry `stored`, since a quorum recovery may put another entry at the same
+    /// index.
     public var storedTerm: Term
 
     public init(group: GroupID, number: UInt64, stored: LogIndex, storedTerm: Term) {

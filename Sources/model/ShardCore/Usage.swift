@@ -34,7 +34,7 @@ public struct Usage: Hashable, Sendable {
         left.nodeTime += right.nodeTime
     }
 
-    /// What was added since `earlier`.
+    /// Returns the usage that was added since the snapshot `earlier`.
     public static func - (left: Usage, earlier: Usage) -> Usage {
         var rest = left
         rest.operations &-= earlier.operations
@@ -47,7 +47,7 @@ public struct Usage: Hashable, Sendable {
 
     public var isNothing: Bool { self == Usage() }
 
-    /// The fields of a JSON object, without its braces.
+    /// The counters as the members of a JSON object, without its braces.
     public var json: String {
         "\"operations\":\(operations),\"records\":\(records),\"received_bytes\":\(receivedBytes)"
             + ",\"sent_bytes\":\(sentBytes),\"effort\":\(effort)"
@@ -76,8 +76,8 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         }
     }
 
-    /// A total, with its values at the start of the last two spans. Reports count from the earlier
-    /// one, so they are never empty.
+    /// A running total, with its values at the start of the last two reporting spans. Reports count
+    /// from the earlier one, so they are never empty.
     private struct Account: Sendable {
         var sum = Usage()
         var newer = Usage()
@@ -95,7 +95,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     }
 
     private let countMax: Int
-    /// For look-up only. Reports sort the entries.
+    /// The totals by key. Reports sort them, so the dictionary's order does not matter.
     private var accounts: [Key: Account] = [:]
     /// The combined usage of evicted keys.
     private var others = Account()
@@ -120,7 +120,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
             .sorted { ($1.usage.rank, $0.key) < ($0.usage.rank, $1.key) }
     }
 
-    /// Begins a new span, and forgets the keys that were idle during the last two.
+    /// Begins a new reporting span, and forgets the keys that were idle during the last two.
     public mutating func turn() {
         accounts = accounts.compactMapValues { account in
             guard !account.recent.isNothing else { return nil }
@@ -181,8 +181,8 @@ public struct UsageSpan: Sendable {
         older = newer
     }
 
-    /// Returns true when a new span begins, for `UsageTotals` too. `busy` is the loop's total
-    /// working time, in nanoseconds.
+    /// Begins a new span if a minute has passed, and then returns true, so that the caller also
+    /// rotates its `UsageTotals`. `busy` is the loop's total working time, in nanoseconds.
     public mutating func turn(now: Instant, busy: UInt64) -> Bool {
         guard now - newer.at >= Self.shortest else { return false }
         (older, newer) = (newer, (now, busy))

@@ -6,7 +6,8 @@ import KVBase
 /// raw values are stored, so they must never change.
 public enum WriteAcks: UInt8, Sendable, CaseIterable, CustomStringConvertible {
     case majority = 0
-    /// Only the leader, while no other can exist. The write may be lost until a majority has it.
+    /// Only the leader, while its lease excludes any other. The write may be lost until a majority
+    /// has it.
     case leader = 1
     /// All replicas that vote.
     case all = 2

@@ -5,11 +5,11 @@ import KVBase
 /// Asks the leader of a group about writes that were sent to one of an earlier term.
 public struct WriteInquiry: Hashable, Sendable {
     public struct Write: Hashable, Sendable {
-        /// The router's token, which the response returns.
+        /// The router's id of the request, which the response echoes.
         public var token: UInt32
         public var serial: UInt32
-        /// A write to the group that was already acknowledged when this one was sent, or 0. A
-        /// leader that remembers it also knows all later writes.
+        /// The serial of a write to the group that was already acknowledged when this one was sent,
+        /// or 0. A leader that remembers that write also knows all later ones.
         public var after: UInt32
         /// Whether earlier reads of the key are still unanswered, and so need the previous record.
         public var wantsPrevious: Bool

@@ -1,9 +1,9 @@
-// Numbers with a point, added digit by digit: the same on every processor.
+// Decimal arithmetic for INCRBYFLOAT, which gives the same result on every processor.
 
 import KVBase
 
-/// A number with 17 digits after the point and up to 4,930 before it, which is about the range of
-/// Redis.
+/// A fixed-point decimal with 17 digits after the point and up to 4,930 before it, which is about
+/// the range of Redis's floats.
 public struct DecimalNumber: Hashable, Sendable {
     private static let digits = 17
     private static let base: Int64 = 100_000_000_000_000_000
@@ -134,7 +134,7 @@ public struct DecimalNumber: Hashable, Sendable {
         let sign = Int(takeSign(&rest))
         let digits = takeDigits(&rest)
         guard !digits.isEmpty else { return nil }
-        // Beyond any text's digits one is as good as another.
+        // Cap the exponent: any value beyond the longest text's digits has the same effect.
         return sign * digits.reduce(0) { min($0 * 10 + Int($1), 1_000_000) }
     }
 }

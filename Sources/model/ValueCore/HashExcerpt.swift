@@ -31,7 +31,7 @@ public struct FieldNames {
 
     fileprivate var areAll: Bool { names == nil }
 
-    /// No further field is asked for.
+    /// Whether all requested fields have been passed.
     fileprivate var isAtEnd: Bool { names?.isEmpty ?? false }
 
     /// Whether the field is requested. Fields must be passed in ascending order, each once.
@@ -56,7 +56,7 @@ public struct HashExcerpt: Hashable, Sendable {
 }
 
 extension StoredValue {
-    /// The fields of this hash that are asked for and are there at `time`.
+    /// Returns the requested fields of this hash that have not expired at `time`.
     public func excerpt(
         _ names: FieldNames, at time: Timestamp
     ) throws(DatabaseError) -> HashExcerpt {

@@ -84,7 +84,8 @@ extension InlineHash {
         return outcome
     }
 
-    /// A hash with its own expiry time is never large, since a table cannot expire as a whole.
+    /// Whether the hash is large enough to become a table. One with its own expiry time never is,
+    /// since a table cannot expire as a whole.
     private func isLarge(_ byteCount: Int) -> Bool {
         deadline == .never && byteCount > Limits.smallHashBytes
     }
@@ -100,7 +101,7 @@ extension InlineHash {
     }
 }
 
-/// What a field holds between two updates of one command.
+/// The value of a field between two updates of one command.
 private enum FieldState {
     case stored(StoredValue?)
     case new(NewValue?)

@@ -30,7 +30,7 @@ public struct InlineHash {
             self.time = time
         }
 
-        /// Throws where the bytes are damaged.
+        /// Returns the next unexpired field, or nil at the end. Throws if the encoding is corrupt.
         public mutating func next() throws(DatabaseError) -> Field? {
             while !reader.isAtEnd {
                 let start = reader.offset
@@ -114,7 +114,7 @@ extension StoredValue {
 }
 
 extension ByteReader {
-    /// What `ByteWriter.write(short:)` wrote.
+    /// Reads a varint of up to four bytes, as `ByteWriter.write(short:)` writes it.
     fileprivate mutating func readCount() throws(DatabaseError) -> Int {
         var count = 0
         for shift in stride(from: 0, to: 28, by: 7) {

@@ -1,4 +1,4 @@
-// Integers as Redis counts with them.
+// Parses integers as strictly as Redis does.
 
 import KVBase
 

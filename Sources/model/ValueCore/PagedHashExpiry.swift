@@ -16,7 +16,7 @@ public struct PagedHashExpiry: Sendable {
         self.lastField = lastField
     }
 
-    /// Precondition: `value` is a `.pagedHash`.
+    /// Reads the expiry times of `value`, which must be a `.pagedHash`.
     public init(_ value: StoredValue) throws(DatabaseError) {
         self.init(own: .never, lastField: .never)
         guard value.deadline != .never else { return }
@@ -34,7 +34,7 @@ public struct PagedHashExpiry: Sendable {
 
     private var deadline: Timestamp { min(own, lastField) }
 
-    /// `root`: the content without expiry times.
+    /// Returns the hash's record: `root`, which is its content, followed by these expiry times.
     public func record(root: consuming Bytes) -> NewValue {
         guard deadline != .never else { return NewValue(kind: .pagedHash, content: root) }
         var times = ByteWriter(reserving: byteCount)
@@ -45,7 +45,8 @@ public struct PagedHashExpiry: Sendable {
 }
 
 extension StoredValue {
-    /// What TTL reports. A hash can end earlier, with its last field.
+    /// The key's own expiry time, which TTL reports. A hash can expire earlier, with its last
+    /// field.
     public func ownDeadline() throws(DatabaseError) -> Timestamp {
         switch kind {
         case .hash: try InlineHash(self).deadline

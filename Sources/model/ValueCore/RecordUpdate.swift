@@ -11,11 +11,11 @@ public struct RecordUpdate {
         /// Updates fields of a hash, which is created with its first field and removed with its
         /// last. `ifAbsent` and `ifPresent` must hold for every field, or none changes.
         case fields([FieldUpdate], UpdateOptions = [])
-        /// Claims the key for a table, unless it has a value or a newer table has it. With `into`,
-        /// the key must be an inline hash, whose fields move to that shard (`ReplicaStore.grow`),
-        /// which covers the whole table and is in the same group.
+        /// Reserves the key as the name of a table, unless it has a value or names a newer table.
+        /// With `into`, the key must be an inline hash, whose fields move to that shard
+        /// (`ReplicaStore.grow`), which covers the whole table and is in the same group.
         case claim(TableID, into: ShardID = .none)
-        /// Releases the key if this table has claimed it, and otherwise does nothing.
+        /// Frees the key if it is reserved for this table, and otherwise does nothing.
         case release(TableID)
         /// Stores the value of another key. `ifAbsent` and `ifPresent` test for an existing value.
         case replace(StoredValue, UpdateOptions = [])
@@ -24,7 +24,7 @@ public struct RecordUpdate {
     }
 
     public var action: Action
-    /// A dropped table, whose claims on names count as free.
+    /// A dropped table, or `.none`. A key that is still reserved for it counts as free.
     public var gone: TableID
 
     public init(_ action: Action, gone: TableID = .none) {
@@ -32,7 +32,8 @@ public struct RecordUpdate {
         self.gone = gone
     }
 
-    /// Whether the update needs the current record. Any update does if the key may name a table.
+    /// Whether applying the update requires reading the current record. Any update does if the key
+    /// may name a table.
     public var needsPresent: Bool {
         switch action {
         case .value(let update): update.needsPresent
@@ -70,7 +71,7 @@ public struct RecordUpdate {
             if holder == nil, let value = try find(record, at: time) {
                 throw value.kind == .hash || value.kind == .pagedHash ? .isHash : .wrongKind
             }
-            // One that was deleted meanwhile must not come back as an empty table.
+            // A hash that was deleted meanwhile must not come back as an empty table.
             guard shard == .none else { throw .noHash }
             return .claimed(by: table)
         case .release(let table):
@@ -103,7 +104,7 @@ public struct RecordUpdate {
             return try update.apply(to: present, at: time, isField: false)
         }
         guard !update.readsValue else { throw .wrongKind }
-        // No change that remains looks at the content.
+        // The remaining kinds of change do not read the content.
         let whole = StoredValue(
             deadline: try present.ownDeadline(),
             content: UnsafeRawBufferPointer(start: nil, count: 0))

@@ -1,14 +1,14 @@
-// A value as it lies in an engine: that of a name, of a field of a table, of a field of an inline
-// hash.
+// A value as an engine stores it: that of a Redis key, of a table's field, or of an inline hash's
+// field.
 //
-// Layout, little-endian, behind the flags byte of its record: [deadline 8], content. Content of a string is its
-// bytes, of a claim the id of the table (4), of a hash see `InlineHash`.
+// Layout, little-endian, behind the flags byte of its record: [deadline 8], content. The content of
+// a string is its bytes, and that of a table's name the table id (4). For a hash, see `InlineHash`.
 
 import KVBase
 
 public enum ValueKind: UInt8, Sendable {
     case string = 0
-    /// Fields with values, packed into one content.
+    /// An inline hash, whose fields and values are packed into one record.
     case hash = 1
     /// The key is the name of a table, whose records are elsewhere.
     case table = 2
@@ -17,15 +17,15 @@ public enum ValueKind: UInt8, Sendable {
     case set = 4
     case sortedSet = 5
     case stream = 6
-    /// A hash that has outgrown `hash`.
+    /// A hash that is too large to be inline, and is stored in pages.
     case pagedHash = 7
     /// Not a key: a page of a collection, or a stored script (`ReservedKey`).
     case page = 8
 
-    /// Its content is the root of a collection.
+    /// Whether the value's content is the root of a collection.
     public var isCollection: Bool { rawValue >= Self.list.rawValue && self != .page }
 
-    /// As TYPE reports it.
+    /// The name that the TYPE command reports.
     public var typeName: StaticString {
         switch self {
         case .string: "string"
@@ -44,7 +44,7 @@ public struct StoredValue {
     /// Bits of the flags byte; the lowest one is `StorageLayout.tombstoneFlag`.
     public static let deadlineFlag: UInt8 = 2
     public static let kindBits: UInt8 = 60
-    /// The most bytes beyond `Limits.valueBytesMax`, which the expiry times of a hash take.
+    /// The bytes by which a hash may exceed `Limits.valueBytesMax`, to hold its expiry times.
     public static let overheadMax = 16
     /// The size limit of a page's content from format version 7, which fits a field with the
     /// largest value. It must fit into the value of a `store` operation.
@@ -78,7 +78,7 @@ public struct StoredValue {
         content = try reader.readRaw(reader.remaining)
     }
 
-    /// The bits of its flags byte.
+    /// The value's kind, and whether it expires, as bits of the record's flags byte.
     public var flags: UInt8 {
         kind.rawValue << 2 | (deadline == .never ? 0 : Self.deadlineFlag)
     }
@@ -91,8 +91,8 @@ public struct StoredValue {
 
     public func isOver(at time: Timestamp) -> Bool { time > deadline }
 
-    /// Returns the value as a command sees it: nothing if it has expired or is the claim of the
-    /// dropped table `gone`. Throws `.isTable` for any other table.
+    /// Returns the value as a command sees it: nil if it has expired or names the dropped table
+    /// `gone`. Throws `.isTable` if it names any other table.
     public func found(at time: Timestamp, gone: TableID = .none) throws(DatabaseError)
         -> StoredValue?
     {
@@ -102,7 +102,7 @@ public struct StoredValue {
         throw .isTable(table)
     }
 
-    /// The table that claims the name.
+    /// The id of the table that this key names; nil if the value is of another kind.
     public func table() throws(DatabaseError) -> TableID? {
         guard kind == .table else { return nil }
         var reader = ByteReader(content)
@@ -117,14 +117,14 @@ public struct StoredValue {
         return UInt64(littleEndian: content.loadUnaligned(as: UInt64.self))
     }
 
-    /// Throws `.wrongKind` unless it is a `kind`.
+    /// Throws `.wrongKind` unless the value is of this `kind`.
     public func expect(_ kind: ValueKind) throws(DatabaseError) {
         guard self.kind == kind else { throw .wrongKind }
     }
 }
 
 extension ByteReader {
-    /// Reads the table id from a claim, whether or not the table still exists.
+    /// Reads the id of the table that a key names, whether or not the table still exists.
     mutating func readTable() throws(DatabaseError) -> TableID {
         let table: TableID = try read()
         guard table != .none else {
@@ -150,7 +150,7 @@ public struct NewValue: Hashable, Sendable {
         self.init(kind: value.kind, deadline: value.deadline, content: Bytes(value.content))
     }
 
-    /// Lends the value as a `StoredValue`, which can encode itself.
+    /// Calls `body` with a `StoredValue` view of this value, which can encode itself.
     public func withStored<Result>(
         _ body: (StoredValue) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

@@ -7,7 +7,8 @@ public struct TTLQuery: Hashable, Sendable {
     /// Whether the query asks for the expiry time (EXPIRETIME) rather than the remaining time.
     public var asksMoment: Bool
     public var inSeconds: Bool
-    /// Whether it concerns a field. Seconds are then rounded up, and for a key to the nearest.
+    /// Whether the query is about a hash field. Seconds are rounded up for a field, and to the
+    /// nearest for a key.
     public var isField: Bool
 
     public init(asksMoment: Bool, inSeconds: Bool, isField: Bool) {

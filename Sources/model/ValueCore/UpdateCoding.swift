@@ -1,7 +1,8 @@
-// Updates as bytes: from router to node, and in a group's log.
+// The encoding of updates, from router to node and in a group's log.
 //
-// Value:  code 1 (change, and lifetime in the upper half), options 1, [milliseconds 8], what is changed.
-// Record: code 1, [table that is gone 4], what is done.
+// Value update: code 1 (the change, and the lifetime in the upper half), options 1, [milliseconds
+// 8], arguments.
+// Record update: code 1, [dropped table 4], arguments.
 
 import KVBase
 
@@ -54,7 +55,7 @@ extension ValueUpdate {
         }
     }
 
-    /// Checks all lengths against `Limits`.
+    /// Decodes an update, and checks all lengths against `Limits`.
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         let codes = try reader.readUInt8()
         guard let code = ChangeCode(rawValue: codes & 15),
@@ -144,7 +145,7 @@ extension RecordUpdate {
         }
     }
 
-    /// Reads to the end. Checks all lengths against `Limits`, and a hash to its last field.
+    /// Decodes all of `bytes`. Checks all lengths against `Limits`, and every field of a hash.
     public init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         var reader = ByteReader(bytes)
         let codes = try reader.readUInt8()
@@ -182,7 +183,7 @@ extension RecordUpdate {
 }
 
 extension StoredValue {
-    /// Checks that the value may be stored in another record.
+    /// Throws unless the value is valid and may be stored under another key, as RENAME and COPY do.
     fileprivate func check() throws(DatabaseError) {
         switch kind {
         case .string:

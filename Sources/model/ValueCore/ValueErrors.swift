@@ -3,38 +3,40 @@
 import KVBase
 
 extension DatabaseError {
-    /// Redis writes WRONGTYPE in front of it.
+    /// The error for a command on a value of the wrong type. Its reply gets the prefix WRONGTYPE.
     public static let wrongKind = DatabaseError(
         .wrongKind, "Operation against a key holding the wrong kind of value")
 
     /// A table was to be created under the name of a hash.
     public static let isHash = DatabaseError(.tableExists, "there is a hash of that name")
 
-    /// Only a leader's evaluation reads the pages of a hash.
+    /// The error for an update of a paged hash, whose pages only a program on the leader can read.
     public static let isPagedHash = DatabaseError(
         .hasPages,
         "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"
             + " be used through a router with hashes.convert")
 
-    /// The hash and the shard of its new table are no longer whole in one group. It has the code of `noHash`, after
-    /// which routers of every release look the key up again.
+    /// The error for a conversion whose hash and new table shard are no longer complete in one
+    /// group. It has the code of `noHash`, after which routers of every release look the key up
+    /// again.
     public static let conversionMetMove = DatabaseError(
         .tableNotFound, "cannot convert the hash to a table during a split or move; try again")
 
     /// The hash that was to become a table does not exist.
     static let noHash = DatabaseError(.tableNotFound, "there is no hash of that name")
 
-    /// An error that carries the table's id, which `table` reads back.
+    /// The error for a key that names a table. It carries the table's id, which `table` reads back.
     public static func isTable(_ table: TableID) -> DatabaseError {
         DatabaseError(.isTable, LegacyText.isTablePrefix + "\(table)")
     }
 
-    /// The table that occupies the name under which a value was to be stored.
+    /// For an `isTable` error, the id of the table that the key names.
     public var table: TableID? {
         code == .isTable ? LegacyText.tableID(inIsTable: message).map { TableID($0) } : nil
     }
 
-    /// `isField` selects the message for fields of tables and hashes.
+    /// The error for an increment of a value that is no integer. `isField` selects the message for
+    /// fields of tables and hashes.
     static func notAnInteger(isField: Bool) -> DatabaseError {
         DatabaseError(
             .invalidRequest,

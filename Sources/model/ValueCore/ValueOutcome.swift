@@ -35,14 +35,17 @@ public struct ValueResponse: Hashable, Sendable {
     public var isOver = false
     /// For field updates, whether the hash has outgrown its record and could become a table.
     public var isLarge = false
-    /// The value before, when asked for; the sum of numbers, as text; the new length, as text.
+    /// The previous value if it was requested, or as text the sum of an increment or the length
+    /// after an append or overwrite.
     public var value: Bytes?
 
     public init(existed: Bool) { self.existed = existed }
 
-    /// The reply of HEXPIRE and related commands. For a key, 1 and 2 map to 1, and the rest to 0.
+    /// The reply of HEXPIRE and related commands. For a key instead of a field, callers map 1 and 2
+    /// to 1, and the rest to 0.
     public var expireReply: Int { !existed ? -2 : !isMet ? 0 : isOver ? 2 : 1 }
-    /// The reply of HPERSIST, given `ifWithDeadline`. For a key, anything but 1 maps to 0.
+    /// The reply of HPERSIST, given `ifWithDeadline`. For a key instead of a field, callers map
+    /// anything but 1 to 0.
     public var persistReply: Int { !existed ? -2 : isMet ? 1 : -1 }
 
     // MARK: Coding

@@ -1,4 +1,4 @@
-// What an update does: the rules of Redis.
+// Applies updates to values with the semantics of Redis.
 
 import KVBase
 
@@ -85,7 +85,7 @@ extension ValueUpdate {
         return sum.text
     }
 
-    /// The present bytes with `bytes` at `offset`.
+    /// Returns the current content, with `bytes` written at `offset` and any gap filled with zeros.
     private func spliced(
         _ present: StoredValue?, _ bytes: UnsafeRawBufferPointer, at offset: Int
     ) throws(DatabaseError) -> Bytes {

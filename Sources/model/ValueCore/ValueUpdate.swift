@@ -1,4 +1,4 @@
-// One change to one value: of a name, of a field of a table, of a field of an inline hash.
+// An update of one value: that of a Redis key, of a table's field, or of an inline hash's field.
 
 import KVBase
 
@@ -74,7 +74,8 @@ public struct ValueUpdate {
         case add(Int64)
         case addDecimal(DecimalNumber)
         case append(UnsafeRawBufferPointer)
-        /// What is missing before `offset` becomes zeros.
+        /// Writes the bytes at `offset`, as SETRANGE does. A shorter value is first padded with
+        /// zeros.
         case overwrite(offset: UInt32, UnsafeRawBufferPointer)
     }
 
@@ -82,7 +83,7 @@ public struct ValueUpdate {
     public var lifetime: Lifetime
     public var options: UpdateOptions
 
-    /// Without a `lifetime`: `set` drops the deadline, all else keeps it.
+    /// Without a `lifetime`, `set` removes the expiry time and all other changes keep it.
     public init(_ change: Change, _ lifetime: Lifetime? = nil, _ options: UpdateOptions = []) {
         self.change = change
         self.options = options

@@ -18,7 +18,8 @@ public struct AntiEntropyWorker: Sendable {
         public var roundInterval = Nanoseconds.seconds(120)
         /// The time between comparisons while an owner is connected but does not respond.
         public var retryInterval = Nanoseconds.seconds(30)
-        /// The delay before a returning owner is compared, so that routers can find it again first.
+        /// The delay before a returning owner is compared, so that routers can reconnect to it
+        /// first.
         public var returnTime = Nanoseconds.seconds(3)
         /// Tombstones are purged at this age, which exceeds that of any write in flight.
         public var deleteAge = Nanoseconds.seconds(60)
@@ -34,9 +35,9 @@ public struct AntiEntropyWorker: Sendable {
         case repaired
         /// A hinted key has been delivered to all owners.
         case delivered
-        /// The joining owner now holds what the others do.
+        /// The joining owner now has all records that the other owners have.
         case filled
-        /// All owners were equal, or have been made so.
+        /// A comparison has finished: the owners were equal, or have been repaired.
         case compared
     }
 
@@ -53,7 +54,7 @@ public struct AntiEntropyWorker: Sendable {
         var replica: ReplicaID
         var content: QuorumRequest.Content
         var askedAt: Instant
-        /// The key that is being repaired.
+        /// The key whose repair sent this request, if any.
         var repairing: Bytes?
     }
 
@@ -70,13 +71,14 @@ public struct AntiEntropyWorker: Sendable {
         var copy: RangeCopy?
         var comparison: RangeComparison?
         var questions: [Question] = []
-        /// The keys to repair, with the marks that a hint replica holds for them.
+        /// The keys that wait for repair, with the versions (`marks`) that a hint replica holds for
+        /// them.
         var due: [HintedKey] = []
         var repairing: [KeyRepair] = []
         /// The last key that the hint replica examined. Nil before the first request and at the
         /// end.
         var lastKept: Bytes?
-        /// Whether the hint replica has no keys after that one.
+        /// Whether the hint replica has listed all its hinted keys.
         var hasAllKept = false
 
         /// The replicas whose responses the job still lacks.
@@ -99,17 +101,19 @@ public struct AntiEntropyWorker: Sendable {
     private var rounds: RoundSchedule
     /// The placement's hint replicas, starting with the one that has waited longest for a job.
     private var hintReplicaQueue: [ReplicaID]
-    /// Counts the jobs that choose among owners, so that each retry chooses others.
+    /// Counts the jobs that choose among owners, so that each retry starts with another owner.
     private var turn = 0
-    /// The newest tombstone at the latest sample, and at a sample at least `deleteAge` earlier.
+    /// The sequencer of the newest tombstone at the latest sample, and at a sample at least
+    /// `deleteAge` earlier.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
     /// Without `resumesCopies`, the range still to copy to the joining owner. It outlives a failed
     /// job.
     private var uncopied: KeyRange?
-    /// Whether the joining owner holds what the others hold.
+    /// Whether the joining owner has received all records of the other owners.
     public private(set) var isFilled = false
-    /// New owners store the progress of their copy. Requires format version 6.
+    /// Whether new owners store the progress of their copy, so that it can resume. Requires format
+    /// version 6.
     public var resumesCopies = false
 
     // The rate limit, set by the caller before each event. Nothing is copied, repaired or compared
@@ -117,7 +121,7 @@ public struct AntiEntropyWorker: Sendable {
     public var restsUntil = Instant.origin
     /// The approximate size of a page of copied records.
     public var pageBytes = 64 << 10
-    /// Whether the worker is paused until `restsUntil`, when `tick` is due.
+    /// Whether the rate limit has paused the worker, which then needs a `tick` when the pause ends.
     public var isResting: Bool { restingSince != nil }
     private var restingSince: Instant?
 
@@ -158,12 +162,13 @@ public struct AntiEntropyWorker: Sendable {
     /// Sets the members that are unreachable, or whose connection broke since the last call.
     public mutating func miss(_ replicas: [ReplicaID], now: Instant) {
         rounds.miss(replicas, now: now)
-        // One that is back before the end would count as compared.
+        // An owner that returns before the comparison ends would wrongly count as compared.
         if compared?.contains(where: replicas.contains) == true {
             job = nil
             rounds.fail(for: [], now: now)
         }
-        // It may come back with less than it was given. Once it agrees to the floor, that would count as deleted.
+        // The joining owner may return with fewer records than it was sent. Once it agrees to the
+        // floor, those would count as deleted.
         if let joiningOwner = placement.joiningOwner, replicas.contains(joiningOwner) {
             job = nil
             isFilled = false
@@ -175,7 +180,8 @@ public struct AntiEntropyWorker: Sendable {
         if case .compare(let owners) = job?.purpose { owners } else { nil }
     }
 
-    /// `newestDelete` is the newest tombstone that some owner has not purged.
+    /// Starts the jobs that are due, and retries requests. `newestDelete` is the newest tombstone
+    /// that some owner has not purged.
     public mutating func tick(
         newestDelete: Sequencer, now: Instant, into effects: inout [Effect]
     ) {
@@ -213,7 +219,7 @@ public struct AntiEntropyWorker: Sendable {
         case (.fill, .cursor(let cursor)):
             forget(question, now: now)
             job?.copy?.resume(at: cursor)
-        // It is asked again after a while.
+        // The request is repeated after its timeout.
         case (_, .key): return
         case (.page(let request), .page(let page)):
             forget(question, now: now)
@@ -256,7 +262,7 @@ public struct AntiEntropyWorker: Sendable {
             turn += 1
             let readers = placement.readers
             let turned = readers.indices.map { readers[(turn + $0) % readers.count] }
-            // Mostly it comes for an owner that is dead.
+            // A new owner usually replaces a dead one.
             let reached = turned.filter { !rounds.away.contains($0) }
             let wanted = policy.among(readers.count).reads
             let sources = Array((reached.count < wanted ? turned : reached).prefix(wanted))
@@ -291,7 +297,7 @@ public struct AntiEntropyWorker: Sendable {
             }
         }
         if let round = rounds.next(in: placement, floor: oldDelete, now: now) {
-            // Owners take the first step of each.
+            // The first step of every round goes to owners.
             begin(.compare(round.members), round)
         }
     }
@@ -356,8 +362,8 @@ public struct AntiEntropyWorker: Sendable {
         return false
     }
 
-    /// A rest does not count as silence of the replicas. Nor does it erase the silence before it: other work on the disk
-    /// may cause one rest after another.
+    /// Ends a pause for the rate limit. The pause does not count towards the replicas' timeout. Nor
+    /// does it reset the timeout, since other work on the disk may cause one pause after another.
     private mutating func endRest(now: Instant) {
         if let restingSince, let progressAt = job?.progressAt {
             job?.progressAt = min(now, progressAt + (now - restingSince))

@@ -5,7 +5,8 @@
 
 import KVBase
 
-/// A summary of adjacent records, from `start` to the next part.
+/// The checksum and number of the records from `start` up to the next part, by which replicas
+/// compare a key range.
 public struct KeyPart: Hashable, Sendable {
     public var start: Bytes
     /// The total of `QuorumRecord.sum(of:)` over the records, including tombstones.
@@ -43,7 +44,7 @@ public struct ComparedRange: Hashable, Sendable {
 /// absorbs whatever exceeds the size of a response.
 public struct KeyParts: Sendable {
     public static let countMax = 1_024
-    /// Limits the total size of the parts' start keys, since a frame holds at most 16 MiB.
+    /// The limit on the total size of the parts' start keys, since a frame holds at most 16 MiB.
     public static let bytesMax = 2 << 20
 
     public let compared: ComparedRange
@@ -57,7 +58,8 @@ public struct KeyParts: Sendable {
 
     private var isFull: Bool { parts.count >= Self.countMax || byteCount >= Self.bytesMax }
 
-    /// Whether single keys are listed and the last part already shows that there are more.
+    /// Whether adding more keys is pointless: single keys are listed, the response is full, and its
+    /// last part already shows that there are more.
     public var isDone: Bool { compared.bits == 0 && isFull && parts[parts.count - 1].count > 1 }
 
     public mutating func add(_ key: Bytes, sum: UInt64, count: Int = 1) {
@@ -79,12 +81,12 @@ public struct KeySums: Sendable {
     /// caused it.
     public struct Cut: Hashable, Sendable {
         public let range: KeyRange
-        /// The changes in that range since then.
+        /// The changes to the checksum and count of `range` since the split was created.
         fileprivate var since: KeyPart
     }
 
     public let range: KeyRange
-    /// A leaf has 2 to the power of this many records, on average.
+    /// The base-2 logarithm of the average number of records in a leaf.
     public let leafBits: Int
     public private(set) var leaves: [KeyPart]
     /// The number of records in all leaves.
@@ -116,14 +118,16 @@ public struct KeySums: Sendable {
         }
     }
 
-    /// Makes the pending split count the records as they are now, not as when it was created.
+    /// Restarts the pending split's count from the current records, rather than those at its
+    /// creation.
     public mutating func beginCount() {
         if let start = cut?.range.start { cut?.since = KeyPart(start: start) }
     }
 
     public func leaf(holding key: Bytes) -> KeyPart { leaves[leaf(of: key)] }
 
-    /// `sum` and `count` are those of the records that were in the cut's range when it was made.
+    /// Completes the pending split. `sum` and `count` are those of the records that were in its
+    /// range when counting began.
     public mutating func finishCut(sum: UInt64, count: Int) {
         guard var part = cut?.since else { return }
         part.add(sum, count)
@@ -133,8 +137,8 @@ public struct KeySums: Sendable {
         cut = nil
     }
 
-    /// Returns nil if the request is finer than the leaves, so that records must be read
-    /// (`KeyParts`).
+    /// Divides a range into parts from the leaves alone. Returns nil if the request is finer than
+    /// the leaves, so that records must be read (`KeyParts`).
     public func parts(of compared: ComparedRange) -> [KeyPart]? {
         let first = leaf(of: compared.range.start)
         guard compared.bits >= leafBits, leaves[first].start == compared.range.start else {

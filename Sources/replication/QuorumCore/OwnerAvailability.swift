@@ -2,8 +2,9 @@
 
 import KVBase
 
-/// What one operation has learned about the owners in one epoch. Hint nodes hold almost none of a table's records, so
-/// they must not win a race against an owner that is about to respond.
+/// Tracks which owners have failed to respond to one operation in one epoch. Hint replicas hold
+/// almost none of a table's records, so they must not win a race against an owner that is about to
+/// respond.
 struct OwnerAvailability: Sendable {
     private struct Pending {
         let replica: ReplicaID
@@ -41,8 +42,8 @@ struct OwnerAvailability: Sendable {
         if let index = index(of: replica) { pending.remove(at: index) }
     }
 
-    /// A new placement reaches routers and replicas at slightly different times, so a refusal for that reason is an
-    /// outage only if it lasts.
+    /// Records that a replica refused a request. A new placement reaches routers and replicas at
+    /// slightly different times, so a refusal for that reason is an outage only if it lasts.
     mutating func didRefuse(at replica: ReplicaID, hasOtherEpoch: Bool, now: Instant) {
         guard let index = index(of: replica) else { return }
         pending[index].hasRefused = true

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Lists one page from several owners. It repairs nothing, and is not a consistent snapshot.
+/// Lists one page of a quorum table's records from a read quorum of owners. It repairs nothing, and
+/// is not a consistent snapshot.
 public struct QuorumListing: Sendable {
     public enum Effect: Hashable, Sendable {
         case send(PageRequest, to: ReplicaID)
@@ -24,7 +25,7 @@ public struct QuorumListing: Sendable {
     private var availability: OwnerAvailability
     public private(set) var isOver = false
 
-    /// The first `tick` sends the first requests.
+    /// Creates the listing. Its first `tick` sends the first requests.
     public init(
         _ request: PageRequest, policy: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
@@ -38,7 +39,7 @@ public struct QuorumListing: Sendable {
         wakeAt = now
     }
 
-    /// The epoch that its requests carry.
+    /// The placement epoch that the listing's requests carry.
     public var epoch: Epoch { placement.epoch }
 
     public mutating func tick(now: Instant, into effects: inout [Effect]) {
@@ -64,8 +65,8 @@ public struct QuorumListing: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// `page` is nil if the request was not accepted, and `epoch` is that of the request.
-    /// `hasOtherEpoch` means that the replica reports a different one.
+    /// Handles a replica's response. `page` is nil if the request was not accepted, and `epoch` is
+    /// that of the request. `hasOtherEpoch` means that the replica reports a different one.
     public mutating func receive(
         _ page: RecordPage?, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         now: Instant, into effects: inout [Effect]

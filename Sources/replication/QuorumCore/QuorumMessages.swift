@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// A key held for hinted handoff to its owners, with its record's marks.
+/// A key that a hint replica holds for its owners (hinted handoff), with the version vector
+/// (`marks`) of its record.
 public struct HintedKey: Hashable, Sendable {
     public var key: Bytes
     public var marks: [Sequencer]
@@ -13,13 +14,14 @@ public struct HintedKey: Hashable, Sendable {
     }
 }
 
-/// For lists and for new owners: the records of a range, tombstones included.
+/// A request for one page of a key range's records, including tombstones, for a listing or a new
+/// owner.
 public struct PageRequest: Hashable, Sendable {
     public var range: KeyRange
     /// The page's limits on records and, after the first record, on bytes.
     public var count: Int
     public var bytes: Int
-    /// If false, the records have no values, as in the response to `.ask`.
+    /// Whether to return the values. Otherwise the records have only their versions.
     public var withValues: Bool
 
     public init(range: KeyRange, count: Int, bytes: Int, withValues: Bool) {
@@ -30,7 +32,7 @@ public struct PageRequest: Hashable, Sendable {
     }
 }
 
-/// Records in order of their keys.
+/// One page of a replica's records, in key order.
 public struct RecordPage: Hashable, Sendable {
     public struct Entry: Hashable, Sendable {
         public var key: Bytes
@@ -45,7 +47,7 @@ public struct RecordPage: Hashable, Sendable {
     public var entries: [Entry]
     /// The last key examined, which no entry exceeds. Nil if the whole range was examined.
     public var end: Bytes?
-    /// A write up to this sequencer that the replica lacks was deleted; see `Holding.floor`.
+    /// The replica's agreed floor: a write up to this sequencer that the replica lacks was deleted.
     public var floor: Sequencer
 
     public init(entries: [Entry], end: Bytes?, floor: Sequencer) {
@@ -60,18 +62,20 @@ public struct QuorumRequest: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         /// A request about one routed key.
         case key(Bytes, KeyRequest)
-        /// A step of a round, except `.compare`, which the round's coordinator performs itself.
+        /// A step of a `RangeRound`, except `.compare`, which the round's coordinator performs
+        /// itself.
         case step(RangeRound.Step)
         case compare(ComparedRange)
         /// Asks a hint replica for the keys that it holds after this routed key.
         case kept(after: Bytes?)
         case page(PageRequest)
-        /// To a new owner: many copies, each to be stored as by `KeyRequest.store`.
+        /// To a new owner: a batch of records, each to be stored as by `KeyRequest.store`.
         case copies([RecordPage.Entry])
         /// From format version 6: `copies` that cover the keys from `from` up to `to` (nil: the end
         /// of the shard), and advance the new owner's cursor. An empty span only reads the cursor.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
-        /// From format version 6: `copies` for a restored shard, and the progress that precedes them.
+        /// From format version 6: `copies` for a shard that is restored from a backup, with the
+        /// progress of the restore before these records.
         case refill([RecordPage.Entry], after: RefillProgress)
     }
 
@@ -96,16 +100,18 @@ public struct QuorumRequest: Hashable, Sendable {
 /// A replica's response, which returns on the connection of the request.
 public struct QuorumReply: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
-        /// `.notTaken` and `.refused` answer any request.
+        /// The response to a request about one key. Its cases `.notTaken` and `.refused` can also
+        /// answer any other request.
         case key(KeyReply)
         case floors(Floors)
         case parts([KeyPart])
-        /// At most `keptMax` hinted keys, in order. `end` has the same meaning as in a page.
+        /// At most `keptMax` hinted keys, in order. `end` is the last key examined, or nil if none
+        /// is left.
         case kept([HintedKey], end: Bytes?)
         case page(RecordPage)
-        /// The key at which the copy to a new owner continues; nil: it has all pages.
+        /// The key at which the copy to a new owner continues; nil if the copy is complete.
         case cursor(Bytes?)
-        /// The records of a `refill` are stored. With the furthest progress that the owner knows.
+        /// The restored records are stored. It carries the furthest progress that the owner knows.
         case refilled(RefillProgress)
     }
 
@@ -114,7 +120,8 @@ public struct QuorumReply: Hashable, Sendable {
     public var number: UInt64
     /// The replica's latest epoch. A requester with a lower one must refresh its map.
     public var epoch: Epoch
-    /// The request latency on the replica's node, in percent of the limit that copies may cause.
+    /// How loaded the replica's node is: its request latency, in percent of the limit that copies
+    /// may cause.
     public var strain: UInt8
     public var content: Content
 

@@ -14,7 +14,7 @@ public struct QuorumOperation: Sendable {
         case write(Bytes?)
         /// A write with `CONFLICTS KEEP`; nil deletes. `context` is a read's `QuorumRecord.marks`.
         case put(Bytes?, context: [Sequencer])
-        /// Brings each of these replicas up to what any of them holds.
+        /// Gives each of these replicas the merged record of all of them.
         case repair([ReplicaID])
     }
 
@@ -24,7 +24,7 @@ public struct QuorumOperation: Sendable {
         case read(Holding)
         case written(Sequencer)
         case repaired
-        /// Nothing was done.
+        /// Too few replicas responded, and nothing was written.
         case unavailable
         /// Some replica may have the write, which may take effect later or never.
         case unknown
@@ -37,11 +37,11 @@ public struct QuorumOperation: Sendable {
         case finished(Outcome)
     }
 
-    /// Issues the sequencers of a coordinator's writes. All its operations share one clock, whose
-    /// last field is a number unique to this process, so no sequencer repeats.
+    /// Issues the sequencers of a coordinator's writes. All its operations share one clock, which
+    /// puts a number unique to this process into each sequencer, so none repeats.
     public struct Clock: Sendable {
         var sequencers: SequencerClock
-        /// Nanoseconds since 1970.
+        /// The wall-clock time, in nanoseconds since 1970.
         public var wallClock: UInt64 = 0
 
         public init(number: NodeID) { sequencers = SequencerClock(node: number) }
@@ -63,7 +63,7 @@ public struct QuorumOperation: Sendable {
     }
 
     public let goal: Goal
-    /// How many sequencers a write takes; its own is the last of them.
+    /// The number of sequencers that a write reserves; it uses the last of them.
     private let count: UInt32
     private let policy: QuorumPolicy
     private let patience: Nanoseconds
@@ -85,15 +85,15 @@ public struct QuorumOperation: Sendable {
     /// meanwhile, because a late duplicate would bring back a value that was replaced since.
     private var putter: ReplicaID?
     private var putsAsked = 0
-    /// The replicas that have `record`, or its successor, on disk in this epoch.
+    /// The replicas that have `record`, or a newer version, on disk in this epoch.
     private var holders: [ReplicaID] = []
     private var isAnswered = false
     /// The replicas that have no space for the record, and the error from one of them.
     private var full: [ReplicaID] = []
     public private(set) var lackOfSpace: DatabaseError?
 
-    /// The first `tick` sends the first messages. A write stands for `count` consecutive ones, of
-    /// which it is the last.
+    /// Creates the operation; its first `tick` sends the first messages. A write may stand for
+    /// `count` consecutive writes of the key, of which it is the last.
     public init(
         _ goal: Goal, count: UInt32 = 1, policy: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
@@ -109,7 +109,7 @@ public struct QuorumOperation: Sendable {
     }
 
     public var isOver: Bool { phase == .over }
-    /// The epoch that its messages carry.
+    /// The placement epoch that the operation's messages carry.
     public var epoch: Epoch { placement.epoch }
 
     /// The replicas that a repair is waiting for.
@@ -134,7 +134,8 @@ public struct QuorumOperation: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// An owner has timed out, so the responses of hint replicas may now complete a quorum.
+    /// Called when an owner has timed out, since the responses of hint replicas may now complete a
+    /// quorum.
     private mutating func reconsiderHintReplicas(into effects: inout [Effect]) {
         if case .repair = goal { return }
         guard phase == .asking else { return settle(into: &effects) }
@@ -161,13 +162,13 @@ public struct QuorumOperation: Sendable {
         } else if case .write = goal, phase == .storing {
             enter(.storing, now: now, into: &effects)
         } else {
-            // Copies are of what owners of this epoch hold.
+            // Only records that owners of this epoch hold may be copied, so ask again.
             enter(.asking, now: now, into: &effects)
         }
     }
 
-    /// `epoch` is that of the request. `hasOtherEpoch` means that the replica reports a different
-    /// one.
+    /// Handles a replica's response. `epoch` is that of the request. `hasOtherEpoch` means that the
+    /// replica reports a different one.
     public mutating func receive(
         _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         clock: inout Clock, now: Instant, into effects: inout [Effect]
@@ -231,7 +232,7 @@ public struct QuorumOperation: Sendable {
             }
         case .notTaken:
             putter = nil
-            // Each owner once; then all of them again after a while.
+            // Try each owner once, and then all of them again after the timeout.
             if putsAsked % placement.readers.count != 0 { send(now: now, into: &effects) }
             return
         case .refused(let error):
@@ -279,7 +280,8 @@ public struct QuorumOperation: Sendable {
             let record = QuorumRecord(sequencer, value: value)
             store(record, heldBy: [], now: now, into: &effects)
         case .put:
-            // The placement changed after an owner did it: an owner of this one has to have it.
+            // The placement changed after an owner applied the put, so an owner of the new one must
+            // have it.
             guard let sequencer, let record = mergedResponses()?.record, record.covers(sequencer)
             else { return }
             let holders = responses.filter { $0.holding.covers(record) }.map(\.replica)
@@ -298,7 +300,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Returns nil if some responses lack their values and not all describe the same record.
+    /// Merges the responses into one record. Returns nil if some responses lack their values and
+    /// not all describe the same record.
     private func mergedResponses() -> Holding? {
         let whole = responses.filter { !$0.isBare }
         guard var merged = whole.first?.holding else { return nil }
@@ -355,7 +358,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Returns nil as long as enough other replicas may have space for the write.
+    /// Returns the outcome of a write after `replica` reported a full disk, or nil as long as
+    /// enough other replicas may have space.
     private func outcomeWithoutRoom(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
         switch (goal, phase) {
         case (.put, .asking) where putter == replica:
@@ -431,8 +435,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// The readers in their order, but an owner that is being replaced last: if it left as the only holder of a put,
-    /// the outcome could not be determined.
+    /// The owners to ask for a put, in order. One that is being replaced comes last: if it left as
+    /// the only holder of a put, the outcome could not be determined.
     private var putCandidates: [ReplicaID] {
         guard !placement.isSettled, let staying = placement.sets.last else {
             return placement.readers
@@ -450,7 +454,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Asks only a quorum of the nearest owners at first, and all of them on a retry.
+    /// Returns the read requests to send: to a quorum of the nearest owners at first, and to all of
+    /// them on a retry.
     private func questions(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }

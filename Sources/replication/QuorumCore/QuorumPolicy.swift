@@ -4,9 +4,9 @@ import KVBase
 
 /// How two concurrent writes of one key are resolved.
 public enum Conflicts: UInt8, Sendable {
-    /// The one with the higher sequencer stays.
+    /// The write with the higher sequencer wins.
     case last = 1
-    /// Both stay, until a put says that it replaces them.
+    /// Both values are kept, until a put says that it replaces them.
     case keep = 2
 }
 
@@ -20,7 +20,7 @@ public struct QuorumPolicy: Hashable, Sendable {
     public var conflicts: Conflicts
     /// Whether hint replicas count in place of owners that do not respond.
     public var isSloppy: Bool
-    /// Reads may miss acknowledged writes.
+    /// Whether the quorums need not overlap, so that reads may miss acknowledged writes.
     public var isWeak: Bool
 
     public init(
@@ -35,7 +35,8 @@ public struct QuorumPolicy: Hashable, Sendable {
         self.isWeak = isWeak
     }
 
-    /// The copies that a value needs before a read may return it, so that later reads find it too.
+    /// The number of replicas that must have a value before a read may return it, so that later
+    /// reads find it too.
     public var shown: Int { isWeak ? 0 : copies - reads + 1 }
 
     /// Adapts the quorums to fewer owners, as after an operator has given some up. Capping r and w
@@ -93,12 +94,14 @@ extension QuorumPolicy {
 /// The replica set of a virtual range. Each change raises the epoch, and replicas serve only
 /// requests with their own epoch.
 ///
-///     settled --fill--> filling --switch--> switched --finish--> settled
+/// An owner is replaced in three steps: `filling` adds the new one, `switched` lets it serve reads,
+/// and `finished` drops the old one.
 public struct QuorumPlacement: Hashable, Sendable {
     public private(set) var epoch: Epoch
     /// The owners that serve reads, nearest first. They always form one of `sets`.
     public var readers: [ReplicaID]
-    /// The sets of owners. A write needs a quorum in each.
+    /// The sets of owners: one, or the old and the new one while an owner is replaced. A write
+    /// needs a quorum in each.
     public private(set) var sets: [[ReplicaID]]
     /// The replicas that store hints for unavailable owners; at most two.
     public private(set) var hintReplicas: [ReplicaID]
@@ -126,8 +129,9 @@ public struct QuorumPlacement: Hashable, Sendable {
         return sets[1].first { !sets[0].contains($0) && !readers.contains($0) }
     }
 
-    /// Adds `new`, which gets every write from now on and is filled. It replaces `old` if that is
-    /// an owner. Preconditions: the placement is settled, and `new` is not an owner.
+    /// Adds the owner `new`, which gets every write from now on and receives a copy of the data. It
+    /// replaces `old` if that is an owner. Preconditions: no other change is in progress, and `new`
+    /// is not an owner.
     public func filling(_ new: ReplicaID, for old: ReplicaID) -> QuorumPlacement {
         precondition(isSettled && !sets[0].contains(new))
         var next = following()
@@ -135,7 +139,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Lets `new` serve reads once it holds what a read quorum held. Precondition: filling.
+    /// Lets the joining owner serve reads, once it has all that a read quorum had. Precondition:
+    /// there is a joining owner.
     public func switched() -> QuorumPlacement {
         precondition(joiningOwner != nil)
         var next = following()
@@ -143,7 +148,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Drops the former set. Precondition: switched, and `mayFinish`.
+    /// Drops the former set of owners. Preconditions: the placement was `switched`, and `mayFinish`
+    /// is true.
     public func finished() -> QuorumPlacement {
         precondition(!isSettled && joiningOwner == nil)
         var next = following()
@@ -152,7 +158,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Abandons the new replica before it serves reads. Precondition: filling.
+    /// Abandons the joining owner before it serves reads. Precondition: there is one.
     public func withdrawn() -> QuorumPlacement {
         precondition(joiningOwner != nil)
         var next = following()
@@ -172,8 +178,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Sets the hint replicas. Precondition: settled; in a sloppy table, one that leaves is empty
-    /// or lost.
+    /// Sets the hint replicas. Preconditions: no change of owners is in progress, and in a sloppy
+    /// table, a hint replica that leaves is empty or lost.
     public func substituting(_ hintReplicas: [ReplicaID]) -> QuorumPlacement {
         precondition(isSettled)
         var next = following()
@@ -194,7 +200,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return others < min(policy.reads, policy.writes)
     }
 
-    /// The same replicas under an epoch that all of them reject.
+    /// Returns the same replicas under epoch zero, whose requests all of them reject.
     public func withoutEpoch() -> QuorumPlacement {
         var withheld = self
         withheld.epoch = .none

@@ -1,8 +1,8 @@
-// What owners hold of one key, and how two of them are made one.
+// The versioned records of quorum tables, and how two versions are merged.
 
 import KVBase
 
-/// A value with the sequencer of the write that brought it.
+/// A value with the sequencer of the write that stored it.
 public struct QuorumValue: Hashable, Sendable {
     public var sequencer: Sequencer
     public var bytes: Bytes
@@ -15,23 +15,25 @@ public struct QuorumValue: Hashable, Sendable {
 
 /// A record of a quorum table. Without values it is a tombstone.
 ///
-/// With `CONFLICTS KEEP` these are dotted version vectors (Preguiça et al. 2010): the sequencer of a write is
-/// its dot, and its last field names the owner that issued it.
+/// With `CONFLICTS KEEP` these are dotted version vectors (Preguiça et al. 2010): the sequencer of
+/// a write is its dot, and its last field names the owner that issued it.
 ///
-/// Invariants: there is a mark, exactly one with `CONFLICTS LAST`, else one for each issuer in their order.
-/// Every write up to the mark of its issuer is among `values` or was replaced. Values are in order of their sequencers.
-/// Equal marks mean equal records.
+/// Invariants: `marks` has exactly one entry with `CONFLICTS LAST`, and otherwise one for each
+/// issuer, in their order. Every write up to the mark of its issuer is among `values` or was
+/// replaced. Values are in order of their sequencers. Equal marks mean equal records.
 public struct QuorumRecord: Hashable, Sendable {
-    /// Beyond these limits a put must replace a value. Merging partitions may still exceed them.
+    /// The limits on the number and total size of a key's conflicting values. Beyond them a put
+    /// must replace a value. Merging after a network partition may still exceed them.
     public static let valuesMax = 16
     public static let bytesMax = 1 << 20
 
     public let conflicts: Conflicts
-    /// The newest write of each issuer. They are the context that a client gets with the values.
+    /// The version vector: the newest write of each issuer. It is the context that a client gets
+    /// with the values.
     public internal(set) var marks: [Sequencer]
     public internal(set) var values: [QuorumValue]
 
-    /// A write of a table with `CONFLICTS LAST`; nil deletes.
+    /// Creates the record of a write to a table with `CONFLICTS LAST`; a nil `value` deletes.
     public init(_ sequencer: Sequencer, value: Bytes?) {
         conflicts = .last
         marks = [sequencer]
@@ -51,7 +53,7 @@ public struct QuorumRecord: Hashable, Sendable {
 
     public var newest: Sequencer { marks.reduce(.zero, max) }
 
-    /// The total size of its values.
+    /// The total size of the record's values.
     var byteCount: Int { values.reduce(0) { $0 + $1.bytes.count } }
 
     /// Whether the record contains the write, or a value that replaced it.
@@ -120,10 +122,12 @@ extension QuorumRecord {
     }
 }
 
-/// What a replica knows of one key.
+/// One replica's state of a key: its record, and the floor below which a missing write counts as
+/// deleted.
 public struct Holding: Hashable, Sendable {
     public var record: QuorumRecord?
-    /// All owners were verified equal up to here, so an older write not in `record` was deleted.
+    /// All owners were verified to be equal up to this sequencer, so an older write that is not in
+    /// `record` was deleted.
     public var floor: Sequencer
 
     public init(record: QuorumRecord?, floor: Sequencer) {

@@ -4,12 +4,13 @@ import KVBase
 
 /// A request to a replica about one key.
 public enum KeyRequest: Hashable, Sendable {
-    /// Reads the record. Without values, the response has only its marks.
+    /// Reads the record. Without values, the response has only its version vector.
     case ask(withValues: Bool)
-    /// `isNew` marks a client's write, as opposed to a copy from an owner in this epoch or a hint.
+    /// Merges a record into the replica's own. `isNew` marks a client's write, as opposed to a copy
+    /// from an owner in this epoch or a hint.
     case store(QuorumRecord, isNew: Bool)
-    /// `CONFLICTS KEEP`: puts a value, or deletes, in place of what the context covers. The only request that must not
-    /// come twice.
+    /// With `CONFLICTS KEEP`: stores a value, or deletes, in place of the versions that `context`
+    /// covers. It is the only request that is not idempotent.
     case put(Bytes?, context: [Sequencer])
     /// Tells a hint replica that all owners have its hint. `marks` identifies the delivered
     /// version.
@@ -18,16 +19,18 @@ public enum KeyRequest: Hashable, Sendable {
 
 /// A replica's response, sent only once all its earlier writes are on disk.
 public enum KeyReply: Hashable, Sendable {
-    /// `isBare` means that the values were omitted. New writes need a sequencer above `sealed`.
+    /// The replica's state of the key. `isBare` means that the values were omitted. New writes need
+    /// a sequencer above `sealed`.
     case holding(Holding, sealed: Sequencer, isBare: Bool)
-    /// This record or what replaced it is on the disk.
+    /// The record, or a newer version, is on disk.
     case stored
     /// The whole record after the put, and the put's sequencer.
     case put(QuorumRecord, Sequencer)
     /// Nothing was done, but another replica or a retry may succeed. A sender that cannot reach the
     /// replica uses this response too.
     case notTaken
-    /// The request was refused for good or, with `overloaded`, by this replica's full disk.
+    /// The request was refused permanently or, with `overloaded`, because this replica's disk is
+    /// full.
     case refused(DatabaseError)
 }
 
@@ -37,13 +40,16 @@ public enum KeyReply: Hashable, Sendable {
 /// Invariants: `epoch`, `sealed` and `agreed` never fall; `agreed` is at most `sealed`.
 public struct QuorumReplica: Hashable, Sendable {
     public let id: ReplicaID
-    /// The epoch of the newest placement that it knows. It refuses requests of any other.
+    /// The epoch of the newest placement that the replica knows. It refuses requests of any other.
     public private(set) var epoch: Epoch
-    /// New writes at or below this sequencer are refused. Nil refuses all, until a round opens it.
+    /// New writes at or below this sequencer are refused. Nil refuses all, until a `RangeRound`
+    /// opens the replica for writes.
     public private(set) var sealed: Sequencer?
-    /// Every write up to here that some owner holds is here, or was replaced here.
+    /// The agreed floor: this replica has every write up to this sequencer that some owner holds,
+    /// or a newer version.
     public private(set) var agreed: Sequencer = .zero
-    /// As a new owner it has stored all pages below this key in this epoch; nil: all pages.
+    /// The key below which this replica, as a new owner, has received all records in this epoch;
+    /// nil once it has all.
     private var copyCursor: Bytes? = []
     /// The furthest restore progress received, in any epoch. Nil unless the shard came from a
     /// backup.
@@ -64,7 +70,8 @@ public struct QuorumReplica: Hashable, Sendable {
         copyCursor = []
     }
 
-    /// Responds to a `fill` of the shard `range` whose records are stored. The cursor never passes a gap.
+    /// Records that a new owner has stored the copied records from `start` to `end` of the shard
+    /// `range`, and returns the response. The cursor never passes a gap.
     public mutating func didCopy(
         from start: Bytes, to end: Bytes?, of range: KeyRange, epoch: Epoch
     ) -> QuorumReply.Content {
@@ -76,7 +83,8 @@ public struct QuorumReplica: Hashable, Sendable {
         return .cursor(end)
     }
 
-    /// Responds to a `refill` whose records are stored.
+    /// Records that restored records are stored, and returns the response with the furthest known
+    /// progress.
     public mutating func didRefill(after progress: RefillProgress, epoch: Epoch)
         -> QuorumReply.Content
     {
@@ -88,8 +96,8 @@ public struct QuorumReplica: Hashable, Sendable {
         return .refilled(progress)
     }
 
-    /// Applies a step of a `RangeRound`. Returns nil if it cannot be applied now. `isEmpty`: the
-    /// replica has no records.
+    /// Applies a step of a `RangeRound`. Returns nil if it cannot be applied now. `isEmpty` says
+    /// that the replica has no records.
     public mutating func apply(
         _ step: RangeRound.Step, epoch: Epoch, isEmpty: Bool
     ) -> Floors? {
@@ -139,7 +147,7 @@ public struct QuorumReplica: Hashable, Sendable {
         _ value: Bytes?, _ context: [Sequencer], over held: QuorumRecord?, wallClock: UInt64
     ) -> (KeyReply, QuorumRecord?) {
         guard let sealed else { return (.notTaken, held) }
-        // Far beyond any clock, and far enough from the end to count on.
+        // This bound is far beyond any clock, and leaves room to issue higher sequencers.
         guard context.allSatisfy({ $0.time < 1 << 63 }) else {
             return (
                 .refused(
@@ -174,9 +182,10 @@ public struct QuorumReplica: Hashable, Sendable {
 
 extension QuorumReplica {
     private static let openFlag: UInt8 = 1
-    /// Set if the cursor follows. Only `fill` moves it, so it is never set below format version 6.
+    /// Set in the encoded flags if the copy cursor follows, which never happens below format
+    /// version 6.
     private static let cursorFlag: UInt8 = 2
-    /// Set if the progress that `refill` stores follows.
+    /// Set in the encoded flags if the progress of a restore follows.
     private static let refillFlag: UInt8 = 4
 
     public func encode(into writer: inout ByteWriter) {

@@ -1,11 +1,12 @@
-// Finds the keys of a virtual range that some replicas hold differently, with bytes in proportion to them.
+// Finds the keys in which the replicas of a virtual range differ, with traffic proportional to the
+// differences.
 
 import KVBase
 
 /// Compares the members' checksums of the same ranges, narrows down differences, and has each
 /// differing key repaired. Nothing is examined twice, so it terminates under any load.
 ///
-/// Afterwards each member holds everything that any of them held at the start, or its successor.
+/// Afterwards each member holds everything that any of them held at the start, or a newer version.
 /// This requires one placement throughout, so the comparison restarts if an owner refuses the epoch
 /// or its coordinator dies.
 public struct RangeComparison: Sendable {
@@ -16,12 +17,12 @@ public struct RangeComparison: Sendable {
     /// A stack of the ranges to compare. The last one is current.
     private var ranges: [ComparedRange]
     private var responses: [(replica: ReplicaID, parts: [KeyPart])] = []
-    /// Keys of the last range to be repaired (`QuorumOperation.Goal.repair` with the members).
+    /// The differing keys of the last compared range, which the caller must repair on all members.
     public private(set) var repairing: [Bytes] = []
 
     public init(of range: KeyRange, members: [ReplicaID]) {
         self.members = members
-        // Hashes have no more: the whole range in one part.
+        // No hash has 65 zero bits, so the whole range is one part.
         ranges = [ComparedRange(range: range, bits: 65)]
     }
 
@@ -76,7 +77,8 @@ public struct RangeComparison: Sendable {
         }
     }
 
-    /// Chooses a granularity that gives about 16 to 32 parts in the next response, or every key.
+    /// Chooses a granularity that gives about 16 to 32 parts in the next response, or 0 to list
+    /// every key.
     private static func bits(below bits: Int, _ counts: [Int]) -> Int {
         // Where a member has nothing there is nothing to narrow.
         guard let most = counts.max(), let least = counts.min(), least > 0, most > listedMax else {

@@ -10,9 +10,11 @@ struct RangeCopy {
     private(set) var rest: KeyRange?
     private var asked: PageRequest?
     private var pages: [(replica: ReplicaID, page: RecordPage)] = []
-    /// The records to store, and the start of the next page, which is nil after the last.
+    /// The records to send to the joining owner, and the start of the next page, which is nil after
+    /// the last.
     private var batch: (entries: [RecordPage.Entry], next: Bytes?)?
-    /// The joining owner stores the progress, and each of its responses says where to continue.
+    /// Whether the joining owner stores the progress, so that each of its responses says where to
+    /// continue.
     private var usesCursor = false
 
     init(of rest: KeyRange?, from sources: [ReplicaID]) {

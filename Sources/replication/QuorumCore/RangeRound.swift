@@ -3,7 +3,8 @@
 
 import KVBase
 
-/// A replica's sealed and agreed sequencers; see `QuorumReplica`.
+/// The two watermarks of a quorum replica: it refuses new writes up to `sealed`, and equals the
+/// other owners up to `agreed`.
 public struct Floors: Hashable, Sendable {
     public var sealed: Sequencer
     public var agreed: Sequencer
@@ -25,16 +26,16 @@ public struct RangeRound: Sendable {
         case open(above: Sequencer)
         /// The replica refuses new writes up to this sequencer.
         case seal(Sequencer)
-        /// Like `seal`, for a hint replica, which takes the step only when it holds no hints.
+        /// Like `seal`, for a hint replica, which completes the step only when it holds no hints.
         case drain(Sequencer)
-        /// Not sent: the members are compared (`RangeComparison`), beginning now.
+        /// The coordinator compares the members (`RangeComparison`). This step is never sent.
         case compare
         /// Tells the replica that it equals the others up to this sequencer.
         case agree(Sequencer)
     }
 
     private var steps: [(step: Step, members: [ReplicaID])]
-    /// The replicas that have not taken the step yet.
+    /// The replicas that have not completed the current step yet.
     public private(set) var waiting: [ReplicaID]
 
     private init(_ steps: [(step: Step, members: [ReplicaID])]) {
@@ -42,8 +43,9 @@ public struct RangeRound: Sendable {
         waiting = self.steps[0].members
     }
 
-    /// Purges the tombstones up to `floor`, ideally the highest sequencer that an owner had some
-    /// time ago, so that writes in flight are above it. Precondition: the placement is settled.
+    /// Creates a round that purges the tombstones up to `floor`, ideally the highest sequencer that
+    /// an owner had some time ago, so that writes in flight are above it. Precondition: no change
+    /// of owners is in progress.
     ///
     /// Owners are sealed and hint replicas drained before the comparison, so that no write up to
     /// the floor can later reach an owner that lacks it.
@@ -60,8 +62,8 @@ public struct RangeRound: Sendable {
         self.init([(.compare, owners)])
     }
 
-    /// Gives `joiningOwner` all that `sources` hold: as many of the placement's readers as a read needs. Then the placement
-    /// may be `switched`.
+    /// Creates a round that gives `joiningOwner` all that `sources` hold, which must be a read
+    /// quorum. Then the placement may be `switched`.
     public init(filling joiningOwner: ReplicaID, from sources: [ReplicaID]) {
         self.init([
             (.tell, sources), (.open(above: .zero), [joiningOwner]),
@@ -80,7 +82,7 @@ public struct RangeRound: Sendable {
     /// The replicas that must take the current step.
     public var members: [ReplicaID] { steps.first?.members ?? [] }
 
-    /// `floors`: those of the replica once it had taken the step.
+    /// Records that `replica` has completed `step`, after which it had these `floors`.
     public mutating func taken(_ step: Step, by replica: ReplicaID, _ floors: Floors) {
         guard step == self.step, step != .compare else { return }
         if step == .tell { raise(to: floors) }
@@ -98,7 +100,8 @@ public struct RangeRound: Sendable {
         waiting = members
     }
 
-    /// A joining owner starts at its sources' highest floors: what it lacks below was deleted.
+    /// Raises the floors that later steps give to a joining owner to the highest of its sources:
+    /// what it lacks below them was deleted.
     private mutating func raise(to floors: Floors) {
         for index in steps.indices {
             switch steps[index].step {

@@ -6,7 +6,7 @@ import KVBase
 /// describes the shard, not the owner that stores it, so any one owner's copy is enough to resume.
 /// Owner changes preserve it, as they preserve acknowledged writes.
 public struct RefillProgress: Hashable, Sendable {
-    /// A routed key.
+    /// The routed key at which the restore continues.
     public var cursor: Bytes
     /// The number of records below the cursor.
     public var records: UInt64

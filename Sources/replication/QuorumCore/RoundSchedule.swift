@@ -14,7 +14,7 @@ struct RoundSchedule: Sendable {
     /// The replicas that did not respond in the last round, and that the next one omits.
     private var unheard: [ReplicaID] = []
 
-    /// Starts without any history, so this replica itself may be the one that was unavailable.
+    /// Starts without any history, so all owners are assumed to need a comparison.
     init(_ placement: QuorumPlacement, tuning: AntiEntropyWorker.Tuning, now: Instant) {
         self.tuning = tuning
         awaited = placement.owners
@@ -60,7 +60,7 @@ struct RoundSchedule: Sendable {
         dueAt = now + tuning.patience
     }
 
-    /// Records that these owners hold the same records.
+    /// Records that these owners now hold the same records.
     mutating func didCompare(_ compared: [ReplicaID], in placement: QuorumPlacement) {
         awaited.removeAll { compared.contains($0) || placement.hintReplicas.contains($0) }
         wait(for: away)

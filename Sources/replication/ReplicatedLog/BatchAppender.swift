@@ -1,4 +1,4 @@
-// Batches as bytes at the end of the newest segment.
+// Appends batches to the newest log segment.
 
 import Checksum
 import Glibc
@@ -8,7 +8,7 @@ import StorageAPI
 /// Appends batches to the log's segment files, on one thread, and owns them until `close`. After an
 /// error the newest segment's state is unknown, and nothing more may be written.
 final class BatchAppender {
-    /// This many zeros are written after a small batch in untouched space. A file system journals
+    /// The number of zeros written after a small batch in untouched space. A file system journals
     /// the first write to reserved space, so it then does that once instead of at every sync.
     static let aheadBytes = 256 << 10
     /// Only batches up to this size are followed by zeros. Larger ones amortize the cost.
@@ -23,9 +23,9 @@ final class BatchAppender {
     private(set) var segments: HeldSegments
     private var file: Int32 { segments.file }
     var segment: UInt64 { segments.number }
-    /// Where the next batch is written.
+    /// The offset at which the next batch is written.
     var offset: Int { segments.end }
-    /// Up to here the segment was written, with batches or with zeros.
+    /// The offset up to which the segment has been written, with batches or with zeros.
     private var touchedEnd: Int
     /// Up to this offset, the file holds data from its use as a former segment.
     private var staleEnd = 0
@@ -57,15 +57,16 @@ final class BatchAppender {
 
     func close(through last: UInt64 = .max) { segments.close(through: last) }
 
-    /// As `HeldSegments.putBack`. Writing may go on after an error.
+    /// Restores deleted segment files, as `HeldSegments.restoreDeleted` does. Writing may continue
+    /// after an error.
     func putBack() throws(DatabaseError) -> [UInt64] {
         let numbers = try segments.putBack()
         if numbers.last == segment { (touchedEnd, staleEnd) = (offset, 0) }
         return numbers
     }
 
-    /// Writes submissions as one batch, in a new segment with its state table if the first begins one;
-    /// returns its length with padding. Not durable before `synchronize`.
+    /// Writes submissions as one batch, and returns its length with padding. The batch is not
+    /// durable before `synchronize`.
     func write(_ submissions: [Submission]) throws(DatabaseError) -> Int {
         var checksum: UInt32 = 0
         var body = 0
@@ -99,8 +100,8 @@ final class BatchAppender {
     private func zerosBehind(batchBytes: Int) -> Int {
         let end = offset + batchBytes
         if end < staleEnd {
-            // To the end of a block, so that none has to be read; a sector at least, so that a start finds nothing
-            // stale where it looks for the next batch.
+            // Pad to the end of a block, so that none has to be read, and by a sector at least, so
+            // that recovery finds nothing stale where it looks for the next batch.
             let block = SegmentDirectory.blockBytes
             return min(block - end % block, staleEnd - end)
         }
@@ -115,8 +116,9 @@ final class BatchAppender {
         try synchronize()
     }
 
-    /// A probe without the sync. It tells recovery that the batch before it was synced, and so cannot be torn. It never
-    /// waits for room: that batch is durable with or without it.
+    /// Writes an empty batch (a probe) without a sync. It tells recovery that the batch before it
+    /// was synced, and so cannot be torn. It never waits for disk space, since that batch is
+    /// durable with or without it.
     func markSynced() throws(DatabaseError) {
         prepareProbe()
         let written = directory.operations.write(file, parts, Int32(parts.count), Int64(offset))

@@ -8,7 +8,7 @@ import KVBase
 public final class DirectoryLock: Sendable {
     private let file: Int32
 
-    /// Takes the lock, or throws `.refused` naming the process that holds it.
+    /// Locks `directory`, or throws `.refused` naming the process that holds the lock.
     public init(directory: String) throws(DatabaseError) {
         let path = directory + "/LOCK"
         let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o640)

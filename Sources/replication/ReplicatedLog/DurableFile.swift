@@ -8,9 +8,9 @@ public enum DurableFile {
     /// The default size limit. Writes and reads share it, so that what is written can be read.
     public static let bytesMax = 1 << 20
 
-    /// Replaces (or creates) `path` with `content`: written beside it, synced, renamed over it, and
-    /// the directory synced. When it returns the new content is durable. Over `bytesMax` it throws and
-    /// changes nothing.
+    /// Atomically and durably replaces or creates `path`: it writes a temporary file, syncs it,
+    /// renames it and syncs the directory. If `content` exceeds `bytesMax`, it throws and changes
+    /// nothing.
     public static func replace(
         _ path: String, with content: Bytes, bytesMax: Int = DurableFile.bytesMax,
         operations: FileOperations = .system
@@ -31,7 +31,8 @@ public enum DurableFile {
         try check(operations.synchronizeDirectory(directory(of: path)), "sync", directory(of: path))
     }
 
-    /// The content of `path`; nil when there is no such file. Over `bytesMax` it throws.
+    /// Returns the content of `path`, or nil if there is no such file. Throws if it exceeds
+    /// `bytesMax`.
     public static func read(
         _ path: String, bytesMax: Int = DurableFile.bytesMax
     ) throws(DatabaseError) -> Bytes? {

@@ -7,10 +7,10 @@ import StorageAPI
 /// Calls that change the log's directory. Each returns 0 or the errno of the failure; `write`
 /// returns the bytes written or the negative errno.
 public struct FileOperations: Sendable {
-    /// Creates a file that must not exist and opens it for reading and writing: a descriptor, or the
-    /// negative errno.
+    /// Creates a file that must not exist, and opens it for reading and writing. Returns the
+    /// descriptor, or the negative errno.
     public var create: @Sendable (_ path: String) -> Int32
-    /// `pwritev`.
+    /// Writes `parts` at `offset`, as `pwritev` does.
     public var write:
         @Sendable (
             _ file: Int32, _ parts: UnsafePointer<iovec>, _ count: Int32, _ offset: Int64
@@ -19,14 +19,14 @@ public struct FileOperations: Sendable {
     /// system that cannot reserve returns 0.
     public var allocate: @Sendable (_ file: Int32, _ size: Int64) -> Int32
     public var truncate: @Sendable (_ file: Int32, _ size: Int64) -> Int32
-    /// `fdatasync`: the bytes and the length of the file are durable.
+    /// Makes the file's content and length durable, as `fdatasync` does.
     public var synchronize: @Sendable (_ file: Int32) -> Int32
     public var rename: @Sendable (_ from: String, _ to: String) -> Int32
     public var remove: @Sendable (_ path: String) -> Int32
     /// Makes creations, renames and removals in the directory durable.
     public var synchronizeDirectory: @Sendable (_ path: String) -> Int32
 
-    /// The real calls.
+    /// The real system calls.
     public static let system = FileOperations(
         create: { path in
             let file = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o640)
@@ -64,13 +64,13 @@ func retryingInterrupts(_ call: () -> Int) -> Int {
     }
 }
 
-/// The typed error of a failed call on a file.
+/// Returns the error for a system call `what` that failed on `path`.
 func storageError(_ what: String, _ path: String, errno code: Int32) -> DatabaseError {
     DatabaseError(
         StorageFault(errno: code), "\(what) \(path): \(String(cString: strerror(code)))")
 }
 
-/// Throws unless `code` is 0. The path is put together only then.
+/// Throws unless the errno `code` is 0. `path` is evaluated only on failure.
 func check(
     _ code: Int32, _ what: String, _ path: @autoclosure () -> String
 ) throws(DatabaseError) {

@@ -1,18 +1,19 @@
-// What the records of one group add up to.
+// Rebuilds the state of one group from its log records.
 
 import KVBase
 import ReplicationCore
 
-/// A group's state while the log is read back, record by record.
+/// A group's state while the log is replayed at startup, record by record.
 ///
-/// The oldest kept segment may begin in the middle of a group's entries: what is missing before them
-/// was released, and a later state table says so. Until then the gap is open.
+/// The oldest kept segment may begin in the middle of a group's entries. The entries before it were
+/// released, which a later segment's state table confirms. Until then they count as missing.
 struct GroupReplay {
     var replica: ReplicaID
     var hardState = HardState()
     var compacted = LogPosition()
     private(set) var entries: [LogEntry] = []
-    /// Every index up to here must turn out to be compacted; zero when nothing is missing.
+    /// The last index that is missing from the replayed entries, and must turn out to be compacted;
+    /// zero if none is missing.
     private var missingUpTo = LogIndex.none
 
     init(replica: ReplicaID) { self.replica = replica }
@@ -38,7 +39,7 @@ struct GroupReplay {
         missingUpTo = .none
     }
 
-    /// Forgets the entries up to `position`, which an engine holds.
+    /// Drops the entries up to `position`, which the storage engine has applied durably.
     mutating func compact(to position: LogPosition) {
         guard position.index > compacted.index else { return }
         compacted = position
@@ -56,14 +57,14 @@ struct GroupReplay {
     }
 }
 
-/// One group as the log had it.
+/// The Raft state of one group, as recovered from the log at startup.
 public struct RecoveredGroup: Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var hardState: HardState
     /// The entry before the first of `entries`.
     public var compacted: LogPosition
-    /// Contiguous from `compacted.index + 1`.
+    /// The log entries, contiguous from `compacted.index + 1`.
     public var entries: [LogEntry]
 
     public var last: LogPosition {

@@ -1,7 +1,7 @@
-// The files of the segments that a start would need, kept open.
+// Keeps the segment files that a restart would need open.
 //
-// Whatever cleans up `*.log` does so on all machines at once, and writes to a deleted file succeed. While it is open it
-// can be put back.
+// A tool that cleans up `*.log` does so on all machines at once, and writes to a deleted file
+// succeed. While a file is open, it can be restored.
 
 import Glibc
 import KVBase
@@ -21,7 +21,7 @@ struct HeldSegments {
     private static let pieceBytes = 1 << 20
 
     private let directory: SegmentDirectory
-    /// The oldest first; the last one is being written.
+    /// The open segments, oldest first. The last one is being written.
     private var held: [Held] = []
     /// The segments that were restored under names which are not known to be durable yet.
     private var renamed: [UInt64] = []
@@ -39,7 +39,7 @@ struct HeldSegments {
         }
     }
 
-    /// This property and the next two describe the newest segment.
+    /// The descriptor of the newest segment, whose `number` and `end` follow.
     var file: Int32 { held[held.count - 1].file }
     var number: UInt64 { held[held.count - 1].number }
     var end: Int {
@@ -56,7 +56,8 @@ struct HeldSegments {
         while held.first.map({ $0.number <= last }) == true { Glibc.close(held.removeFirst().file) }
     }
 
-    /// Cheap enough to ask after every write, unlike `areInPlace`.
+    /// Whether the segment being written was deleted. Unlike `areAllPresent`, this is cheap enough
+    /// to check after every write.
     var isNewestDeleted: Bool {
         var status = stat()
         return fstat(file, &status) == 0 && status.st_nlink == 0
@@ -72,7 +73,7 @@ struct HeldSegments {
         return exchange(&renamed, with: []).sorted()
     }
 
-    /// `lost` lists indices into `held`.
+    /// Copies the open segments at the indexes `lost` of `held` back to their paths.
     private mutating func replace(_ lost: [Int]) throws(DatabaseError) {
         let bytes = lost.reduce(0) { $0 + held[$1].end }
         // Writes wait for the copies, so a larger margin could stop the log although they would fit.
@@ -93,7 +94,8 @@ struct HeldSegments {
             others.append(file)
             try copy(held[index], to: file, temporary(index))
         }
-        // All at the end: a start may take a part of the log for the whole.
+        // Rename only once all are copied, or a restart could mistake a part of the log for the
+        // whole.
         for (turn, index) in lost.enumerated().reversed() {
             let path = directory.path(of: held[index].number)
             try check(operations.rename(temporary(index), path), "rename", temporary(index))

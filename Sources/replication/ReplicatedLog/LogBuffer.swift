@@ -50,7 +50,7 @@ final class LogBuffer: @unchecked Sendable {
         append(position.term.rawValue)
     }
 
-    /// A record without content: `.created` or `.removed`.
+    /// Appends a record without content: `.created` or `.removed`.
     func append(_ kind: RecordKind, group: GroupID, replica: ReplicaID) {
         appendHead(kind, 0, 0, group, replica)
     }
@@ -65,7 +65,8 @@ final class LogBuffer: @unchecked Sendable {
         append(compacted.term.rawValue)
     }
 
-    /// Length of the content (4 bytes), kind, entry kind, two zero bytes, group, replica.
+    /// Appends a record header: length of the content (4 bytes), kind, entry kind, two zero bytes,
+    /// group, replica.
     private func appendHead(
         _ kind: RecordKind, _ entryKind: UInt8, _ contentBytes: Int, _ group: GroupID,
         _ replica: ReplicaID

@@ -7,7 +7,7 @@ import ReplicationCore
 
 enum LogFormat {
     static let version: UInt32 = 1
-    /// "RKLG" and "RKBT" in file order.
+    /// The magic numbers of segments and batches, which read "RKLG" and "RKBT" in a file.
     static let segmentMagic: UInt32 = 0x474C_4B52
     static let batchMagic: UInt32 = 0x5442_4B52
     /// Batches start at multiples of this, a disk's sector: a torn write of one batch cannot touch
@@ -29,7 +29,7 @@ enum LogFormat {
     }
 }
 
-/// What a segment begins with.
+/// The header at the start of a log segment.
 struct SegmentHeader: Hashable {
     var logID: UInt64
     var segment: UInt64
@@ -47,7 +47,7 @@ struct SegmentHeader: Hashable {
         return writer.bytes + Bytes(repeating: 0, count: LogFormat.alignment - writer.count)
     }
 
-    /// Throws `.storageFailed` or `.newer` naming what is wrong; `path` is for the message.
+    /// Decodes a header. Throws `.storageFailed` or `.newer` with a message that names `path`.
     init(_ bytes: UnsafeRawBufferPointer, path: String) throws(DatabaseError) {
         var reader = ByteReader(bytes)
         guard bytes.count >= LogFormat.alignment,
@@ -73,12 +73,14 @@ struct SegmentHeader: Hashable {
     }
 }
 
-/// What a batch begins with.
+/// The header at the start of a batch of log records.
 struct BatchHeader: Hashable {
-    /// The body begins with the state table of all groups.
+    /// The flag of a batch whose body begins with the state table: the term, vote and compacted
+    /// position of every group.
     static let hasStateTable: UInt32 = 1
-    /// An empty batch that measures the disk and proves that its predecessor was synced. The next
-    /// batch overwrites it and reuses its number; recovery skips one left at the end.
+    /// The flag of an empty batch that measures the disk and proves that its predecessor was
+    /// synced. The next batch overwrites it and reuses its number; recovery skips one left at the
+    /// end.
     static let isProbe: UInt32 = 2
 
     var flags: UInt32
@@ -105,7 +107,7 @@ struct BatchHeader: Hashable {
         store(crc32c(UnsafeRawBufferPointer(rebasing: target[..<44])), 44)
     }
 
-    /// Nil unless the bytes at `offset` are a whole and undamaged header.
+    /// Decodes the header at `offset`; nil unless it is complete and undamaged.
     init?(_ bytes: UnsafeRawBufferPointer, at offset: Int) {
         guard offset + LogFormat.batchHeaderBytes <= bytes.count else { return nil }
         func load<T: FixedWidthInteger>(_ at: Int) -> T {
@@ -164,18 +166,20 @@ struct BatchHeader: Hashable {
     }
 }
 
-/// What a record says. Raw values are on disk: never renumber.
+/// The type of a log record. Raw values are on disk: never renumber.
 enum RecordKind: UInt8 {
-    /// Term, index, payload; the entry's own kind is in the record header.
+    /// A Raft log entry with its term, index and payload. The entry's own kind is in the record
+    /// header.
     case entry = 1
-    /// Term, vote.
+    /// A replica's term and vote.
     case hardState = 2
-    /// Index, term: a snapshot replaced the log.
+    /// The index and term of a snapshot that replaced the log.
     case snapshot = 3
     /// The group's replica was created here, empty.
     case created = 4
     /// The group's replica was destroyed.
     case removed = 5
-    /// Term, vote, compacted index, compacted term: one line of a segment's state table.
+    /// One row of a segment's state table: a group's term, vote, compacted index and compacted
+    /// term.
     case state = 6
 }

@@ -11,7 +11,7 @@ import KVBase
 import ReplicationCore
 import StorageAPI
 
-/// What a recovery found, for the log of the process.
+/// What the recovery of a log found, for the daemon to log.
 public struct RecoverySummary: Hashable, Sendable {
     public var segments = 0
     public var batches: UInt64 = 0
@@ -19,13 +19,13 @@ public struct RecoverySummary: Hashable, Sendable {
     public var bytes: UInt64 = 0
     /// Describes the unfinished batch or stale data that was cut off. Nil if there were only zeros.
     public var tornTail: String?
-    /// What was cut off began as the next batch, so it was not just stale bytes.
+    /// Whether the truncated tail began like the next batch, so that it was not just stale bytes.
     public var discardedBatch = false
 }
 
-/// Reads segments in order and gathers what their records add up to.
+/// Replays the log's segments in order at startup, and rebuilds the state of each group.
 struct LogRecovery {
-    /// A segment that was read: which groups have entries in it, and how far.
+    /// A replayed segment, with the highest index of each group that has entries in it.
     struct Segment {
         var number: UInt64
         var endOffset: Int
@@ -150,7 +150,7 @@ struct LogRecovery {
         precondition(last.number + 1 == number)
     }
 
-    /// The header of the next batch, when it and its body are there and undamaged.
+    /// Returns the header of the next batch if it and its body are complete and undamaged.
     private func whole(
         _ bytes: UnsafeRawBufferPointer, at offset: Int, segment: UInt64
     ) -> BatchHeader? {
@@ -171,7 +171,8 @@ struct LogRecovery {
     private mutating func cut(
         _ file: Int32, _ bytes: UnsafeRawBufferPointer, at end: Int, segment: UInt64, _ path: String
     ) throws(DatabaseError) {
-        // A later form of batches comes with a later one of segments. Should it not, it would count as torn here.
+        // A newer batch format should come with a newer segment version. If it does not, it must
+        // not be truncated as torn.
         if let logID, BatchHeader.isForeign(bytes, at: end, logID: logID) {
             throw DatabaseError(
                 .newer,
@@ -213,8 +214,8 @@ struct LogRecovery {
         try check(directory.operations.synchronize(file), "sync", path)
     }
 
-    /// A segment whose first batch never became durable lacks the state table that later clean-up
-    /// relies on; the log goes on in the segment before it.
+    /// Removes a last segment whose first batch never became durable. It lacks the state table that
+    /// later clean-up relies on, so the log continues in the segment before it.
     private mutating func dropEmptyLastSegment() throws(DatabaseError) {
         guard let last = segments.last, last.endOffset == LogFormat.alignment, last.number > 1
         else { return }
@@ -228,7 +229,7 @@ struct LogRecovery {
         segments.removeLast()
     }
 
-    /// Tests that the first byte is zero and that each other byte equals its predecessor.
+    /// Whether all bytes are zero, tested by comparing the buffer with itself shifted by one.
     private func isZero(_ bytes: UnsafeRawBufferPointer) -> Bool {
         guard let base = bytes.baseAddress, !bytes.isEmpty else { return true }
         return bytes[0] == 0 && memcmp(base, base + 1, bytes.count - 1) == 0

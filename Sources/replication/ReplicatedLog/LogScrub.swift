@@ -14,7 +14,8 @@ struct DurableEnd: Hashable {
     var offset: Int
 }
 
-/// One check of a log. Made by the owner of the log, run on any one thread.
+/// Verifies the checksums of a running log's segments. The log's owner creates it, and any one
+/// thread may run it.
 public struct LogScrub: Sendable {
     let directory: SegmentDirectory
     let logID: UInt64
@@ -40,7 +41,8 @@ public struct LogScrub: Sendable {
         return true
     }
 
-    /// `end`: where the last durable batch of the segment ends; nil for a finished segment.
+    /// Checks one segment. `end` is where its last durable batch ends, or nil for a finished
+    /// segment.
     private func check(
         _ number: UInt64, end: Int?, willRead: (Int) -> Bool, didRead: (Int) -> Void
     ) throws(DatabaseError) -> Bool {
@@ -73,7 +75,7 @@ public struct LogScrub: Sendable {
         do throws(DatabaseError) {
             try verify(UnsafeRawBufferPointer(rebasing: bytes[..<offset]), number, end: end, path)
         } catch {
-            // Once it has lost its name, its file and that of its successor may be written over.
+            // Once a segment is deleted, its file and that of its successor may be reused.
             guard access(path, F_OK) != 0, errno == ENOENT else { throw error }
         }
         return true
@@ -126,7 +128,7 @@ public struct LogScrub: Sendable {
         var bytes = Bytes(repeating: 0, count: LogFormat.alignment)
         let count = pread(file, &bytes, bytes.count, 0)
         guard count == bytes.count else { return nil }
-        // Damage to it is found when its own turn comes.
+        // Damage to this header is reported when its own segment is checked.
         return try? bytes.withRawBytes { (bytes) throws(DatabaseError) in
             try SegmentHeader(bytes, path: path).firstBatch
         }

@@ -13,11 +13,11 @@ import Threads
 struct Submission {
     var number: UInt64
     var buffer: LogBuffer
-    /// The buffer begins with a state table: it must be the first of a new segment.
+    /// Whether the buffer begins with a state table, and so must be the first of a new segment.
     var startsSegment: Bool
     /// The segments that can be deleted once this submission is durable.
     var obsolete: ClosedRange<UInt64>?
-    /// When the writer got it.
+    /// When the submission was queued for the writer.
     var handed = Instant.origin
 }
 
@@ -35,7 +35,7 @@ final class LogWriter: @unchecked Sendable {
     private var statistics = LogStatistics()
     private var writeLatency: LogWriteLatency
     private var isProbeWanted = false
-    /// Where the last durable batch ended.
+    /// The segment and offset at which the last durable batch ends.
     private var durableSegment: UInt64
     private var durableOffset: Int
     private var warning: String?
@@ -56,7 +56,8 @@ final class LogWriter: @unchecked Sendable {
     /// When the writer next checks that its files exist.
     private var filesDue = Instant.origin
     private var lossWarningDue = Instant.origin
-    /// The log failed because its files were deleted. Their content is intact while they are open.
+    /// Whether the log failed because its files were deleted. Their content is intact while they
+    /// are open.
     private var hasLostFiles = false
     private var thread: NamedThread?
 
@@ -79,7 +80,7 @@ final class LogWriter: @unchecked Sendable {
     /// Waits briefly after a write ran out of space or descriptors, and returns whether to retry.
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForSpace, error.fault?.isPassing == true else { return false }
-        // Not put back here: a batch may be half written.
+        // The files are not restored here, because a batch may be half written.
         if Instant.monotonic >= lossWarningDue, !appender.segments.areInPlace { warnOfLoss(error) }
         let isStopping = monitor.locked {
             writeLatency.obstacle = error
@@ -104,8 +105,8 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked { onWritten = body }
     }
 
-    /// Hands a submission over. Returns an empty buffer for the next one and about how many bytes
-    /// `segment`, the newest, takes once all that is queued is written.
+    /// Queues a submission for the writer thread. Returns an empty buffer for the next one, and the
+    /// approximate size of `segment`, the newest, once the queue is written.
     func hand(
         _ submission: Submission, segment: UInt64
     ) throws(DatabaseError) -> (empty: LogBuffer, segmentBytes: Int) {
@@ -133,7 +134,8 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    /// Has the thread write and sync a probe, unless there is something else to write.
+    /// Asks the writer thread to write and sync an empty batch, unless it has something else to
+    /// write.
     func probe() {
         monitor.locked {
             isProbeWanted = true

@@ -1,4 +1,4 @@
-// Looking at a log before anything opens it.
+// Detects a log from a later release before anything opens it.
 
 import Glibc
 import KVBase

@@ -8,14 +8,14 @@ import KVBase
 import ReplicationCore
 
 public struct LogOptions: Sendable {
-    /// Disk space reserved for a segment. A segment may grow over it by one submission.
+    /// The disk space reserved for a segment. A segment may exceed it by one submission.
     public var segmentBytes = 64 << 20
     /// While this much space is free, the file of an obsolete segment is kept for reuse.
     public var spareFreeBytesMin = 2 << 30
-    /// Staged bytes beyond which a submission is handed over early, and most bytes that the writer
-    /// joins into one batch when there is more than one submission.
+    /// The size at which staged records are submitted early, and the most bytes of several
+    /// submissions that the writer joins into one batch.
     public var batchBytesMax = 16 << 20
-    /// Refuse to start an empty log: the directory is known to have held one.
+    /// Whether to refuse to start an empty log, because the directory is known to have held one.
     public var expectExisting = false
     /// Whether to wait out a full disk or a lack of descriptors. Otherwise these end the log.
     public var waitsForSpace = false
@@ -30,16 +30,16 @@ public struct LogOptions: Sendable {
 /// After a failure of the disk the log is dead: `submit` throws the same error for ever and nothing
 /// later is reported durable.
 public final class ReplicatedLog {
-    /// What the log knows of a live group.
+    /// The log's state for a group that has a replica on this disk.
     private struct Group {
         var replica: ReplicaID
         var hardState = HardState()
-        /// Released up to here; never goes back.
+        /// The position up to which entries were released. It never decreases.
         var compacted = LogPosition()
         var last = LogPosition()
     }
 
-    /// A segment on disk. `highest`: per live group, the highest index of its entries in it.
+    /// A segment on disk, with the highest index of each live group's entries in it.
     private struct Segment {
         var number: UInt64
         var bytes: Int
@@ -47,12 +47,12 @@ public final class ReplicatedLog {
     }
 
     public let directory: String
-    /// What `open` found.
+    /// What `open` found when it recovered the log.
     public let recovery: RecoverySummary
     private let options: LogOptions
     private let writer: LogWriter
     private var groups: [GroupID: Group] = [:]
-    /// The oldest first; the last is the one being written (or, for what is staged, to be written).
+    /// The segments, oldest first. Staged records go into the last one.
     private var segments: [Segment]
     private var pending = LogBuffer()
     private var pendingStartsSegment = false
@@ -143,7 +143,7 @@ public final class ReplicatedLog {
 
     // MARK: Staging
 
-    /// A new, empty replica. Precondition: the group has none here.
+    /// Stages the creation of an empty replica. Precondition: the group has none on this disk.
     public func stageCreation(group: GroupID, replica: ReplicaID) {
         beginRecords()
         precondition(groups[group] == nil, "group \(group) already has a replica on this disk")
@@ -151,7 +151,7 @@ public final class ReplicatedLog {
         pending.append(.created, group: group, replica: replica)
     }
 
-    /// The group's replica was destroyed: its records are never read back.
+    /// Stages the removal of the group's replica, whose records are then never recovered.
     public func stageRemoval(group: GroupID) {
         guard let state = groups[group] else { return }
         beginRecords()
@@ -192,9 +192,9 @@ public final class ReplicatedLog {
         groups[group] = state
     }
 
-    /// Hands what is staged to the writer and returns its number, which `onDurable` will reach; nil
-    /// when nothing is staged. When the writer's queue is full the records stay staged and the
-    /// result is nil too: call again after the next `onDurable`.
+    /// Submits the staged records to the writer thread, and returns the submission's number, which
+    /// `onDurable` will reach; nil if nothing is staged. If the writer's queue is full, the records
+    /// stay staged and the result is nil too: call again after the next `onDurable`.
     ///
     /// Throws the error that ended the log.
     public func submit() throws(DatabaseError) -> UInt64? {
@@ -206,8 +206,8 @@ public final class ReplicatedLog {
     /// Whether records are staged that were not submitted yet.
     public var hasStaged: Bool { !pending.isEmpty }
 
-    /// Entries of the group up to `position` are durable in its engine (or not needed for another
-    /// reason). Their disk space comes back when whole segments are free, at the next change of
+    /// Releases the group's entries up to `position`, which are durable in its engine or otherwise
+    /// not needed. Their disk space is freed once whole segments are, at the next change of
     /// segment.
     ///
     /// `position` may lie after the last entry, since a crash while installing a snapshot leaves
@@ -260,11 +260,11 @@ public final class ReplicatedLog {
     /// Returns a warning for operators once: recovery discarded a batch, or log files were deleted.
     public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }
 
-    /// Has an idle log write and sync something that leaves no trace, so that `writeLatency` is fresh and a
-    /// disk that fails is noticed. An error is as final as that of any other write.
+    /// Makes an idle log write and sync an empty batch, so that `writeLatency` is fresh and a
+    /// failed disk is noticed. An error is as final as that of any other write.
     public func probe() { writer.probe() }
 
-    /// A check of what is on disk, to be run on another thread before `close`.
+    /// A verification of the segments on disk, to be run on another thread before `close`.
     public var scrub: LogScrub { writer.scrub }
 
     public var segmentCount: Int { segments.count }
@@ -273,7 +273,8 @@ public final class ReplicatedLog {
         segments.reduce(UInt64(pending.count)) { $0 + UInt64($1.bytes) }
     }
 
-    /// Bytes from the oldest segment that a group still needs to the end: what a restart replays.
+    /// The bytes from the oldest segment that a group still needs to the end, which a restart would
+    /// replay.
     public var bytesSinceOldestNeeded: UInt64 {
         let needed = segments.firstIndex { !isFree($0) } ?? segments.count - 1
         return segments[needed...].reduce(UInt64(pending.count)) { $0 + UInt64($1.bytes) }
@@ -301,7 +302,7 @@ public final class ReplicatedLog {
         startSegment()
     }
 
-    /// Precondition: nothing is staged.
+    /// Stages the state table that begins a new segment. Precondition: nothing is staged.
     private func startSegment() {
         // The table and the list of free segments are taken at the same moment: what the table says
         // is all that a recovery without those segments needs.

@@ -105,7 +105,8 @@ struct SegmentDirectory: Sendable {
         try check(operations.synchronizeDirectory(path), "sync", path)
     }
 
-    /// Like `remove`, but keeps the oldest as the spare if enough space is free.
+    /// Like `remove`, but keeps the oldest segment's file for reuse if at least `freeBytes` are
+    /// free.
     func retire(
         _ segments: ClosedRange<UInt64>, sparingAbove freeBytes: Int
     ) throws(DatabaseError) {

@@ -17,7 +17,7 @@ public struct SpillFiles: Sendable {
         }
     }
 
-    /// Another format needs another suffix.
+    /// The suffix of spill files. A new format needs another one.
     private static let suffix = ".entries"
 
     private let directory: String
@@ -29,7 +29,8 @@ public struct SpillFiles: Sendable {
         self.operations = operations
     }
 
-    /// Reads no file. A directory that cannot be listed counts as empty.
+    /// Lists the spill files by their names, without reading them. A directory that cannot be
+    /// listed counts as empty.
     public func list() -> [Owner: [SpillSegment]] {
         var found: [Owner: [SpillSegment]] = [:]
         for name in (try? fileNames(in: directory)) ?? [] where name.hasSuffix(Self.suffix) {
@@ -119,7 +120,7 @@ public struct SpillFiles: Sendable {
         return entries
     }
 
-    /// A file that cannot be removed is found again at the next start.
+    /// Deletes a spill file, ignoring failure: the next start finds it again.
     public func remove(_ segment: SpillSegment, of owner: Owner) {
         _ = operations.remove(path(of: segment, owner))
     }

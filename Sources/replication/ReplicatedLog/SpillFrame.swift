@@ -4,14 +4,15 @@ import Checksum
 import KVBase
 import ReplicationCore
 
-/// Consecutive entries of one term. Group, index and term are not stored but covered by the header's checksum, so a
-/// frame in the wrong place counts as damaged.
+/// A checksummed run of consecutive entries of one term in a spill file. Group, index and term are
+/// not stored but covered by the header's checksum, so a frame in the wrong place counts as
+/// damaged.
 struct SpillFrame {
     static let headerBytes = 16
     private static let bodyBytesTarget = 128 << 10
 
     let bodyBytes: Int
-    /// The index after its last entry.
+    /// The index after the frame's last entry.
     let end: LogIndex
     private let first: LogPosition
     private let bodyChecksum: UInt32
@@ -36,7 +37,8 @@ struct SpillFrame {
         return frame.take()
     }
 
-    /// Nil unless `header`, of `headerBytes`, begins a frame of this group at `first`.
+    /// Decodes `header`, which has `headerBytes`. Fails unless it begins a frame of this group at
+    /// `first`.
     init?(header: Bytes, first: LogPosition, group: GroupID) {
         let fields: [UInt32] = header.withUnsafeBytes { raw in
             (0..<4).map { raw.loadUnaligned(fromByteOffset: $0 * 4, as: UInt32.self).littleEndian }
@@ -49,7 +51,7 @@ struct SpillFrame {
         bodyChecksum = fields[2]
     }
 
-    /// Nil if `body` is damaged.
+    /// Decodes the frame's entries; nil if `body` is damaged.
     func entries(in body: Bytes) -> [LogEntry]? {
         guard crc32c(body) == bodyChecksum else { return nil }
         return try? ByteReader.decode(body) { (reader) throws(DatabaseError) -> [LogEntry] in

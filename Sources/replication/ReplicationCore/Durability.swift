@@ -5,9 +5,9 @@ import KVBase
 /// Tracks which of a replica's state is on disk. Invariant: a message that depends on state which
 /// is not durable yet is in `held`, and has not been sent.
 struct Durability: Sendable {
-    /// The disk holds this term (and the vote given in it).
+    /// The term that is durable on disk, together with its vote.
     private(set) var term: Term
-    /// The disk holds the log, as it is now, up to here.
+    /// The index up to which the current log is durable on disk.
     private(set) var index: LogIndex
     private(set) var issued = PersistTicket(0)
     private(set) var completed = PersistTicket(0)
@@ -22,7 +22,8 @@ struct Durability: Sendable {
 
     private var outstanding: [(ticket: PersistTicket, term: Term, last: LogIndex)] = []
     private var held: [(ticket: PersistTicket, to: ReplicaID, message: Message)] = []
-    /// Messages over this bound are dropped, which the protocol survives like any loss.
+    /// The most messages that wait for the disk. Further ones are dropped, which the protocol
+    /// survives like any loss.
     private static let heldMax = 4_096
 
     init(term: Term, index: LogIndex) {
@@ -32,7 +33,7 @@ struct Durability: Sendable {
 
     var isDirty: Bool { hardStateChanged || firstNew != nil || snapshot != nil }
 
-    /// The entries from `first` on are about to be replaced.
+    /// Records that the entries from `first` on are about to be replaced.
     mutating func truncated(from first: LogIndex) {
         let last = first.previous()
         index = min(index, last)
@@ -42,8 +43,9 @@ struct Durability: Sendable {
         if let new = firstNew, new > first { firstNew = first }
     }
 
-    /// The log was replaced by a snapshot that the engine holds durably. That counts once the log says so too: only the
-    /// log can tell that an engine was put back from a copy.
+    /// Records that a snapshot, which the engine holds durably, replaced the log. It counts as
+    /// durable only once the log records it too, since only the log can reveal an engine that was
+    /// restored from a copy.
     mutating func reset(to position: LogPosition) {
         index = .none
         for slot in outstanding.indices { outstanding[slot].last = .none }

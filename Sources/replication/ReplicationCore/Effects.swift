@@ -3,14 +3,15 @@
 
 import KVBase
 
-/// State to make durable before `persisted(ticket)` may be answered.
+/// State that the runtime must make durable, and then confirm with `Event.persisted(ticket)`.
 public struct Persist: Sendable {
     public var ticket: PersistTicket
-    /// Set when term or vote changed.
+    /// The new term and vote, if either changed.
     public var hardState: HardState?
     /// The entries to append. If they overlap the written log, it is truncated first.
     public var entries: [LogEntry]
-    /// Set when a snapshot replaced the log: nothing at or below it is kept, `entries` is empty.
+    /// The position of a snapshot that replaced the log. Nothing at or below it is kept, and
+    /// `entries` is empty.
     public var snapshot: LogPosition?
 
     public init(
@@ -34,7 +35,8 @@ public enum ReadRefusal: Hashable, Sendable {
 public enum LeadershipReason: UInt8, CaseIterable, Sendable {
     /// The leadership began because the controller nominated this replica.
     case nominated
-    /// The leadership began because neither a leader nor the controller was heard for long.
+    /// The leadership began because neither a leader nor the controller was heard from for a long
+    /// time.
     case silence
     /// The leadership began or ended with a transfer, on request or because the leader left.
     case transfer
@@ -49,23 +51,25 @@ public enum LeadershipReason: UInt8, CaseIterable, Sendable {
 public struct Effects: Sendable {
     public var persists: [Persist] = []
     public var messages: [(to: ReplicaID, message: Message)] = []
-    /// Newly committed entries in order, without a gap: apply them and answer `.applied`.
+    /// Newly committed entries, in order and without a gap. The runtime applies them and sends
+    /// `Event.applied`.
     public var committed: [LogEntry] = []
-    /// Reads that may be served once the state machine has applied `index` (0: now).
+    /// Reads that may be served once the state machine has applied `index`, or at once if it is 0.
     public var readsReady: [(token: UInt64, index: LogIndex)] = []
     public var readsRefused: [(token: UInt64, ReadRefusal)] = []
-    /// The (term, index) given to each accepted `propose` payload: a contiguous range.
+    /// The term and the contiguous indexes that the payloads of an accepted `propose` were given.
     public var proposed: (term: Term, first: LogIndex, count: Int)?
-    /// The propose event was refused as a whole: nothing was appended.
+    /// Whether a `propose` event was refused as a whole, so that nothing was appended.
     public var proposalsRefused = false
     public var membershipOutcomes: [(token: UInt64, error: DatabaseError?)] = []
-    /// Followers whose next entry is compacted away: stream a snapshot, then `snapshotSent`.
+    /// The followers whose next entry is compacted. The runtime sends each a snapshot, and then
+    /// `Event.snapshotSent`.
     public var snapshotsNeeded: [ReplicaID] = []
-    /// Empty unless the replica was given an `Event.spill`.
+    /// File operations for spilled entries. Empty unless the replica was given an `Event.spill`.
     public var spills: [SpillTask] = []
-    /// Role, term or known leader changed.
+    /// Whether the role, the term or the known leader changed.
     public var roleChanged = false
-    /// Leaderships of this replica that began or ended, in order.
+    /// The reasons for which this replica gained or lost leadership in this step, in order.
     public var leadershipChanges: [LeadershipReason] = []
 
     public init() {}
@@ -78,7 +82,8 @@ public struct Effects: Sendable {
     }
 
     public mutating func removeAll() {
-        // To empty an empty array costs as much as any, and most steps fill one of these at most.
+        // Clearing an empty array costs as much as any other, and most steps fill one of these at
+        // most.
         if !persists.isEmpty { persists.removeAll(keepingCapacity: true) }
         if !messages.isEmpty { messages.removeAll(keepingCapacity: true) }
         if !committed.isEmpty { committed.removeAll(keepingCapacity: true) }

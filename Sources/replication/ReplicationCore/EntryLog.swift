@@ -22,14 +22,15 @@ import KVBase
         return LogPosition(index: entry.index, term: entry.term)
     }
 
-    /// Nil if the entry does not exist yet, or lies below the compaction point.
+    /// Returns the term of an entry; nil if it does not exist yet, or lies below the compaction
+    /// point.
     func term(at index: LogIndex) -> Term? {
         if index == compacted.index { return compacted.term }
         guard index > compacted.index, index <= lastIndex else { return nil }
         return entries[offset(of: index)].term
     }
 
-    /// Precondition: `firstIndex <= index <= lastIndex`.
+    /// The entry at `index`, which must be in `firstIndex...lastIndex`.
     subscript(index: LogIndex) -> LogEntry { entries[offset(of: index)] }
 
     /// Returns the entries from `first` on that fit both bounds, but at least one if any exists.
@@ -47,7 +48,7 @@ import KVBase
         return Array(entries[start..<end])
     }
 
-    /// Entries `first...last`. Precondition: both are held.
+    /// Returns the entries `first...last`, which must be in memory.
     func slice(from first: LogIndex, through last: LogIndex) -> ArraySlice<LogEntry> {
         entries[offset(of: first)...offset(of: last)]
     }
@@ -57,7 +58,7 @@ import KVBase
         slice(from: first, through: last).reduce(0) { $0 + $1.payload.count }
     }
 
-    /// Precondition: `entry.index == lastIndex + 1`.
+    /// Appends an entry, whose index must be `lastIndex + 1`.
     mutating func append(_ entry: LogEntry) {
         precondition(entry.index == lastIndex.next())
         payloadBytes += entry.payload.count

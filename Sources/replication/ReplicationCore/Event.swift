@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// How a read is made safe.
+/// How a leader makes sure that a read is linearizable.
 public enum ReadMode: UInt8, Hashable, Sendable {
     /// Uses the leader's lease. It needs no message, but assumes bounded monotonic clock drift.
     case lease = 0
@@ -12,22 +12,24 @@ public enum ReadMode: UInt8, Hashable, Sendable {
 
 public enum Event: Sendable {
     case message(from: ReplicaID, Message)
-    /// Time passed: the shell calls at `Replica.deadline`, or up to about `Tuning.tickInterval`
-    /// later.
+    /// Time has passed. The runtime sends this at `Replica.deadline`, or up to about
+    /// `Tuning.tickInterval` later.
     case tick
     /// The disk holds this state durably. Persist effects complete in the order they were issued.
     case persisted(PersistTicket)
-    /// Payloads for the state machine, in order. Refused (effect `.proposalsRefused`) when not leader.
+    /// Appends payloads for the state machine, in order. A replica that is not the leader sets
+    /// `Effects.proposalsRefused`.
     case propose([Bytes])
     case changeMembership(MembershipChange, token: UInt64)
-    /// The controller names this replica candidate for `term`. Ignored when not above its own term.
+    /// The controller names this replica as the candidate for `term`. It is ignored unless that is
+    /// above the replica's term.
     case nominate(Term)
     case transferLeadership(to: ReplicaID)
     /// The majority is permanently lost, so these members, including this replica, become the whole
     /// group. The replica campaigns above the term.
     case reform([Member], Term)
-    /// The process begins to receive messages. Its disk may hold an older copy, which a reminder
-    /// would reveal.
+    /// The restarted process begins to receive messages. Its disk may be an older copy, which the
+    /// event `reminded` would reveal.
     case restarted
     /// A controller admitted the node, and remembers that this replica had this committed entry.
     /// The position is the initial one if it remembers nothing.
@@ -36,23 +38,24 @@ public enum Event: Sendable {
     /// once, without a successor; other roles ignore the event.
     case stepDown
     case read(token: UInt64, ReadMode)
-    /// The state machine has applied everything up to here.
+    /// The state machine has applied all entries up to this index.
     case applied(LogIndex)
-    /// Entries up to here are durable in the engine and need not be kept. The core keeps what a
-    /// caught-up follower may still need and reports the new floor (`Replica.compacted`).
+    /// Entries up to this index are durable in the engine and need not be kept. The replica keeps
+    /// what a caught-up follower may still need, and reports the result in `Replica.compacted`.
     case compact(upTo: LogIndex)
-    /// A snapshot from a leader is completely in the engine, durably, and replaces the whole log.
+    /// A snapshot from a leader is complete and durable in the engine, and replaces the whole log.
     case snapshotInstalled(position: LogPosition, membership: Membership, from: ReplicaID)
     /// A connection to the replica's node broke or was refused.
     case unreachable(ReplicaID)
     /// The snapshot being sent to this replica will hold everything up to `index`.
     case snapshotAdvanced(to: ReplicaID, index: LogIndex)
-    /// The shell gave up (or finished) sending a snapshot to this replica.
+    /// The runtime has finished or abandoned sending a snapshot to this replica.
     case snapshotSent(to: ReplicaID, position: LogPosition, succeeded: Bool)
     /// At a leader: this follower cannot use the log. It appears in `snapshotsNeeded`, unless it awaits one already.
     case snapshotRequested(by: ReplicaID)
-    /// The engine was emptied to make room for a snapshot, after the shell durably stored the end of the log as `owed`.
-    /// The log is emptied too; term, vote and promises stay.
+    /// The engine was emptied to make space for a snapshot, after the runtime durably stored the
+    /// end of the log as `RestoredState.owed`. The log is emptied too; term, vote and lease
+    /// promises stay.
     case recordsDropped(Membership)
     /// An event about the log entries that are spilled to files.
     case spill(SpillEvent)

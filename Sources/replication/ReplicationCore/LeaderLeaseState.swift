@@ -26,13 +26,14 @@ public struct LeaderLeaseState: Sendable {
         driftPermille = tuning.clockDriftPermille
     }
 
-    /// Until when no other leader can exist, as far as this one knows; `origin` when it may serve no reads. `now`
-    /// counts as its own acknowledgement.
+    /// The time until which no other leader can exist; `origin` if this replica may serve no reads.
+    /// The leader counts as having acknowledged itself at `now`.
     public func leaseExpiry(at now: Instant) -> Instant {
         leaseBasis.map { min($0, now) + leaseLength } ?? .origin
     }
 
-    /// Whether a read may be served from the local state machine at `now`: settled, lease valid.
+    /// Whether a read may be served locally at `now`: the leader has applied an entry of its term,
+    /// and its lease is valid.
     public func canServeReads(at now: Instant) -> Bool { now < leaseExpiry(at: now) }
 
     /// Returns an age such that every write acknowledged longer ago is applied here, or nil if

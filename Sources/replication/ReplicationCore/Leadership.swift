@@ -1,4 +1,4 @@
-// All that only a leader has.
+// The Raft state that only a leader has.
 
 import KVBase
 
@@ -10,15 +10,15 @@ struct Leadership: Sendable {
     let since: Instant
     /// The index of the first entry of the term.
     let termStart: LogIndex
-    /// One for each other member, in order of replica id.
+    /// The progress of each other member, in order of replica id.
     var followers: [FollowerProgress] = []
     var heartbeatDue: Instant = .distantFuture
-    /// Payload bytes above the commit index.
+    /// The total payload size of the entries above the commit index.
     var uncommittedBytes = 0
     var lease: Lease
     var reads = QuorumReads()
     var transfer: Transfer?
-    /// Clients wait until every voter has the log up to here.
+    /// The highest index for which a client waits until every voter has it (`ACKS ALL`).
     var awaitedByAll = LogIndex.none
     /// The token to respond to once the membership change that this leader appended is committed.
     var pendingChange: UInt64?
@@ -62,7 +62,7 @@ struct Leadership: Sendable {
 
     // MARK: Majorities
 
-    /// When a majority was last heard. The start of the term counts, to give a new leader time.
+    /// When a majority last responded. The start of the term counts, to give a new leader time.
     func heard(_ membership: Membership, now: Instant) -> Instant? {
         reached(membership, own: now, unknown: since) { max(since, $0.acknowledgedAt ?? .origin) }
     }
@@ -86,8 +86,8 @@ struct Leadership: Sendable {
 
     // MARK: Heartbeats
 
-    /// `returnsStamps` means that no other leader can exist, and that `commit` covers everything
-    /// that earlier leaders acknowledged.
+    /// Sends a heartbeat to each follower. `returnsStamps` means that no other leader can exist,
+    /// and that `commit` covers everything that earlier leaders acknowledged.
     mutating func sendHeartbeats(
         commit: LogIndex, returnsStamps: Bool, tuning: Tuning, now: Instant,
         into effects: inout Effects
@@ -210,8 +210,9 @@ struct Leadership: Sendable {
         for position in followers.indices { followers[position].presumedMatch = index }
     }
 
-    /// Tells followers, and returns, the index above which entries are needed. Members that need entries at or below
-    /// `oldest` do not count: they will get a snapshot.
+    /// Announces to the followers, and returns, the index above which some member still needs
+    /// entries. Members that need entries at or below `oldest` do not count: they will get a
+    /// snapshot.
     mutating func announceFloor(
         oldest: LogIndex, commit: LogIndex, tuning: Tuning, now: Instant,
         into effects: inout Effects

@@ -12,14 +12,14 @@
 import KVBase
 
 struct Lease: Sendable {
-    /// The newest instant at which heartbeats that a majority accepted were sent; nil: none yet.
-    /// `distantFuture` when the leader is a majority by itself.
+    /// The send time of the newest heartbeats that a majority accepted, from which the lease runs;
+    /// nil before the first. It is `distantFuture` if the leader is a majority by itself.
     var basis: Instant?
-    /// The lease was given up for the rest of the term, for a transfer.
+    /// Whether the lease was given up for the rest of the term, for a leadership transfer.
     var isForfeited = false
-    /// When the newest brief heartbeat was sent; nil: none was.
+    /// When the newest heartbeat that asked for a brief lease was sent, or nil.
     private var briefAt: Instant?
-    /// When the term began, or a renewal came late.
+    /// When the term began, or when a lease renewal was last late.
     private var troubledAt: Instant
 
     init(since: Instant) { troubledAt = since }
@@ -31,8 +31,8 @@ struct Lease: Sendable {
         return tuning.leaseLength(isBrief: basis <= briefAt)
     }
 
-    /// Call before `basis` is renewed or requested again. A renewal is late halfway between the
-    /// heartbeat's due time and the end of a brief lease.
+    /// Records a late renewal; call it before `basis` is renewed or requested again. A renewal is
+    /// late halfway between the heartbeat's due time and the end of a brief lease.
     mutating func recordLateness(at now: Instant, _ tuning: Tuning) {
         let patience = (tuning.heartbeatInterval + tuning.briefLeaseDuration).count / 2
         if basis.map({ $0 < now && (now - $0).count > patience }) ?? true { troubledAt = now }
@@ -48,7 +48,7 @@ struct Lease: Sendable {
 }
 
 extension Leadership {
-    /// Call after a follower's acknowledgement or the membership changed.
+    /// Recomputes the lease after a follower's acknowledgement or a change of membership.
     mutating func renewLease(_ membership: Membership) {
         // Optional instants do not compare; `origin` stands for "never".
         let newest = reached(membership, own: .distantFuture, unknown: .origin) { follower in
@@ -77,14 +77,16 @@ extension Replica {
         return now < min(basis, now) + lease.length(tuning)
     }
 
-    /// Until when a majority keeps its promises as long as no connection breaks. They stand even when the lease is
-    /// forfeited: a transfer that fails must not let third parties depose a healthy leader.
+    /// The time until which a majority has promised not to vote for another leader, as long as no
+    /// connection breaks. The promises hold even if the lease is forfeited: a transfer that fails
+    /// must not let third parties depose a healthy leader.
     func promisedExpiry(at now: Instant) -> Instant {
         guard let basis = leadership?.lease.basis else { return .origin }
         return min(basis, now) + tuning.leaseLength(isBrief: false)
     }
 
-    /// What is left of the promise that forbids a vote for `candidate`; zero when none does.
+    /// The remaining time of this replica's promise that forbids a vote for `candidate`; zero if
+    /// none does.
     ///
     /// A promise protects the lease of a leader from a term below the request's. If that leader
     /// released the lease for this election, or is itself the candidate, nothing needs protection.

@@ -5,11 +5,11 @@ import KVBase
 /// One entry of a group's log.
 public struct LogEntry: Hashable, Sendable {
     public enum Kind: UInt8, Sendable {
-        /// A new leader's first entry: commits what earlier terms left.
+        /// A new leader's first entry, which commits the entries left from earlier terms.
         case noop = 0
-        /// A payload for the state machine above.
+        /// A payload for the replicated state machine.
         case command = 1
-        /// An encoded `Membership` that is in force from the moment it is appended.
+        /// An encoded `Membership`, which takes effect as soon as it is appended.
         case membership = 2
     }
 
@@ -31,7 +31,7 @@ public struct LogEntry: Hashable, Sendable {
 /// the node only after the state it rests on is durable.
 public struct HardState: Hashable, Sendable {
     public var term: Term
-    /// The candidate voted for in `term`; `.none` when none.
+    /// The candidate that the replica voted for in `term`, or `.none`.
     public var vote: ReplicaID
 
     public init(term: Term = .none, vote: ReplicaID = .none) {
@@ -51,14 +51,14 @@ public struct LogPosition: Hashable, Sendable {
     }
 }
 
-/// What a replica starts from: read back from its disk, or empty for a new one.
+/// The state from which a replica starts: recovered from its disk, or empty for a new one.
 public struct RestoredState: Sendable {
     public var hardState: HardState
-    /// The engine's durable state.
+    /// The last entry that the storage engine has applied durably.
     public var applied: LogPosition
     /// The membership in force at `applied`; later ones are found in `entries`.
     public var membership: Membership
-    /// Contiguous; the first has index `compacted.index + 1`.
+    /// The log entries, contiguous from `compacted.index + 1`.
     public var entries: [LogEntry]
     /// The entry before the first of `entries`.
     public var compacted: LogPosition
@@ -89,7 +89,7 @@ public struct RestoredState: Sendable {
         if owed.map({ last.isUpToDate(with: $0) }) ?? true { owed = last }
     }
 
-    /// Nil when the log does not hold the entry.
+    /// Returns the term of an entry; nil if the log does not hold it.
     fileprivate func term(at index: LogIndex) -> Term? {
         if index == compacted.index { return compacted.term }
         guard let first = entries.first, index >= first.index, index <= last.index else {
@@ -112,7 +112,8 @@ public enum Restart: Hashable, Sendable {
     /// The entry has a membership in a format that this program does not know.
     case unreadable(LogIndex)
 
-    /// `snapshot` is the position of the last snapshot that the engine installed.
+    /// Classifies a recovered state. `snapshot` is the position of the last snapshot that the
+    /// engine installed.
     public init(of restored: RestoredState, snapshot: LogPosition?) {
         let applied = restored.applied
         let unreadable = restored.entries.first {

@@ -33,7 +33,7 @@ public struct Membership: Hashable, Sendable {
 
     public var isJoint: Bool { !outgoing.isEmpty }
 
-    /// Every member once, in order of replica id.
+    /// All voters, outgoing voters and learners without duplicates, in order of replica id.
     public var all: [Member] {
         var members = voters
         for member in outgoing where !members.contains(member) { members.append(member) }
@@ -60,7 +60,7 @@ public struct Membership: Hashable, Sendable {
 }
 
 extension Membership {
-    /// Most members in each list of a membership that is read.
+    /// The most members in each list of a decoded membership.
     static let membersMax = 64
 
     public func encode(into writer: inout ByteWriter) {

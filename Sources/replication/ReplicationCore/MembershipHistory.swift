@@ -21,8 +21,8 @@ import KVBase
     }
 
     /// Whether `replica` votes in the membership in force at `commit` or in any later one. Until a
-    /// membership without it is committed, a replica may hold entries that the others need to go on,
-    /// so it must be able to lead (Ongaro 2014, section 4.2.2).
+    /// membership without it is committed, a replica may hold entries that the others need, so it
+    /// must be able to lead (Ongaro 2014, section 4.2.2).
     func isVoter(_ replica: ReplicaID, sinceCommit commit: LogIndex) -> Bool {
         for record in records.reversed() {
             if record.membership.isVoter(replica) { return true }
@@ -36,12 +36,12 @@ import KVBase
         records.append((index, membership))
     }
 
-    /// Forgets memberships at or above `first`.
+    /// Drops the memberships whose log index is `first` or higher.
     mutating func truncate(from first: LogIndex) {
         while records.count > 1, currentIndex >= first { records.removeLast() }
     }
 
-    /// Forgets what was superseded at or below `index`.
+    /// Drops the memberships that a later one at or below `index` has superseded.
     mutating func compact(through index: LogIndex) {
         while records.count > 1, records[1].index <= index { records.removeFirst() }
     }

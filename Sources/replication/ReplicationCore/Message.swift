@@ -1,26 +1,27 @@
-// What replicas of one group say to each other. The shell adds group and addresses, and coalesces
-// heartbeats of all groups between two nodes into one frame.
+// The Raft messages between the replicas of one group. The runtime adds the group and addresses,
+// and coalesces the heartbeats of all groups between two nodes into one frame.
 
 import KVBase
 
 public enum Message: Hashable, Sendable {
-    /// A pre-vote only asks whether the vote would be granted, and changes nothing.
-    /// `leaseReleased`: the leader gave up its lease for this transfer, so the voter's promise to
-    /// it does not bind.
+    /// Requests a vote. A pre-vote only asks whether the vote would be granted, and changes
+    /// nothing. `leaseReleased` means that the leader gave up its lease for this transfer, so the
+    /// voter's promise to it does not bind.
     case voteRequest(
         term: Term, lastPosition: LogPosition, isPreVote: Bool, leaseReleased: Bool)
-    /// `retryAfter`: what is left of the promise that forbids the vote; zero when something else
-    /// forbids it, or when granted.
+    /// Grants or refuses a vote. `retryAfter` is the remaining time of the lease promise that
+    /// forbids the vote, and otherwise zero.
     case voteResponse(term: Term, isPreVote: Bool, granted: Bool, retryAfter: Nanoseconds)
-    /// Entries that follow `previous`; none for a probe.
+    /// Appends the entries that follow `previous`. A probe has none.
     case append(term: Term, previous: LogPosition, entries: [LogEntry], commit: LogIndex)
-    /// `match`: the highest index known equal to the leader's and durable here. When refused,
-    /// `hint` is where the leader should try next: the follower's last position with a term not
-    /// above the leader's.
+    /// Accepts or refuses an append. `match` is the highest index that is durable at the follower
+    /// and known to equal the leader's. After a refusal, `hint` is where the leader should try
+    /// next: the follower's last position with a term not above the leader's.
     case appendResponse(term: Term, accepted: Bool, match: LogIndex, hint: LogPosition)
-    /// Sent for all groups of a node at once. `sentAt` is the leader's own clock and comes back
-    /// untouched. `round` counts quorum-read rounds. `heard`: the follower's newest `stamp`, from a leader that
-    /// may serve reads (`StateAge`). `isBrief`: the leader counts on a brief promise only (`Lease`).
+    /// Renews the lease, for all groups of a node at once. `sentAt` is the leader's own clock,
+    /// which the response echoes. `round` counts quorum-read rounds. `heard` is the follower's
+    /// newest `stamp`, returned by a leader that may serve reads (`StateAge`). `isBrief` asks for
+    /// only a brief promise (`Lease`).
     case heartbeat(
         term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil,
         isBrief: Bool = false)
@@ -29,7 +30,8 @@ public enum Message: Hashable, Sendable {
     case heartbeatResponse(
         term: Term, accepted: Bool, sentAt: Instant, round: UInt64, match: LogIndex,
         stamp: UInt64? = nil)
-    /// Start an election at once; the sender has given up its lease for good in this term.
+    /// Tells the target of a leadership transfer to start an election at once. The sender has given
+    /// up its lease for the rest of this term.
     case timeoutNow(term: Term)
     /// A snapshot as of `position` is complete and durable at the sender, a follower.
     case snapshotInstalled(term: Term, position: LogPosition)

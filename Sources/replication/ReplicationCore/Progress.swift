@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// How far one follower is, as its leader sees it.
+/// The replication progress of one follower, as its leader sees it.
 public struct FollowerProgress: Sendable {
     public enum State: UInt8, Sendable {
         /// The common prefix is not known: one empty append at a time looks for it.
@@ -14,18 +14,18 @@ public struct FollowerProgress: Sendable {
     }
 
     public internal(set) var member: Member
-    /// The highest index known equal to the leader's and durable at the follower. Falls only when the
-    /// follower says that it lost entries.
+    /// The highest index that is durable at the follower and known to equal the leader's. It falls
+    /// only if the follower reports lost entries.
     public internal(set) var match: LogIndex = .none
     public internal(set) var state: State = .probe
     /// The number of leader entries above `match`, as of when the progress was requested.
     public internal(set) var lag: UInt64 = 0
 
-    /// Invariant: `next > match`.
+    /// The index of the next entry to send. Invariant: `next > match`.
     var next: LogIndex
-    /// An append was sent in the probe state and neither answered nor given up.
+    /// Whether an append was sent in the probe state and has been neither answered nor abandoned.
     var isProbing = false
-    /// Last index and payload bytes of the append messages in flight, oldest first.
+    /// The last index and payload size of each append message in flight, oldest first.
     var inFlight: [(last: LogIndex, bytes: Int)] = []
     /// When an append was last sent or answered with progress.
     var activeAt: Instant
@@ -36,11 +36,12 @@ public struct FollowerProgress: Sendable {
     /// Entries above this index are retained for the follower while it receives a snapshot and
     /// catches up after it. Nil means normal retention.
     private(set) var keptFrom: LogIndex?
-    /// A lower bound on its log from earlier leaders. It affects only which entries are retained.
+    /// A lower bound on the follower's log, learned from earlier leaders. It affects only which
+    /// entries are retained.
     var presumedMatch = LogIndex.none
-    /// The first of the spilled entries that are being read for it.
+    /// The first index of the spilled entries that are being read from disk for the follower.
     var reading: LogIndex?
-    /// The last `Message.retain` that it was sent.
+    /// The last `Message.retain` that was sent to the follower.
     var announced: (floor: LogIndex, at: Instant)?
     /// The follower's clock, from its latest heartbeat response; see `StateAge`.
     var stamp: UInt64?
@@ -84,7 +85,7 @@ public struct FollowerProgress: Sendable {
         inFlight.removeFirst(answered)
     }
 
-    /// The follower's log is not known to be equal from `index` on, whatever it acknowledged before.
+    /// Records that the follower's log may differ from `index` on, whatever it acknowledged before.
     mutating func retreated(below index: LogIndex) {
         if match >= index { match = index > .none ? index.previous() : .none }
     }
@@ -193,7 +194,8 @@ public struct FollowerProgress: Sendable {
         if state != .replicate { replicate() }
     }
 
-    /// Ends the extra retention if the follower has the log up to `index`, the compaction target.
+    /// Ends the extra log retention for a snapshot if the follower has the log up to `index`, the
+    /// compaction target.
     mutating func endKeeping(ifHolding index: LogIndex) {
         if state != .snapshot, match >= index { keptFrom = nil }
     }

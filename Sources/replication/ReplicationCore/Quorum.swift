@@ -36,7 +36,8 @@ enum Quorum {
         }
     }
 
-    /// What a majority of the voters and, in joint consensus, one of the outgoing voters has reached.
+    /// The highest value that a majority of the voters has reached and, in joint consensus, also a
+    /// majority of the outgoing voters.
     static func reached<Value: Comparable>(
         _ membership: Membership, _ value: (ReplicaID) -> Value
     ) -> Value? {
@@ -45,7 +46,8 @@ enum Quorum {
         return min(incoming, outgoing)
     }
 
-    /// Whether the replicas for which `holds` is true are enough to decide.
+    /// Whether the replicas for which `holds` is true form a majority, of both voter lists in joint
+    /// consensus.
     static func isReached(_ membership: Membership, _ holds: (ReplicaID) -> Bool) -> Bool {
         func enough(_ members: [Member]) -> Bool {
             var count = 0

@@ -16,8 +16,8 @@ extension Replica {
         }
     }
 
-    /// A client waits until `storedByAll` reaches `index`. Only this leader can answer it, so a leadership
-    /// transfer waits too.
+    /// Records that a client waits until `storedByAll` reaches `index`. Only this leader can answer
+    /// it, so a leadership transfer waits too.
     public mutating func awaitAllVoters(through index: LogIndex) {
         leadership?.awaitedByAll = index
     }

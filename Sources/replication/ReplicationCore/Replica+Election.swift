@@ -3,7 +3,7 @@
 
 import KVBase
 
-/// One other voter, as a candidate sees it.
+/// The state of another voter's vote, as a candidate tracks it.
 struct Ballot: Sendable {
     enum State: Sendable { case open, granted, refused }
     let replica: ReplicaID
@@ -36,8 +36,8 @@ extension Replica {
         maybeStartNominated(now: now, into: &effects)
     }
 
-    /// A nominee first waits out its own promise, like any voter, so that a mistaken nomination
-    /// cannot depose a leader that the nominee still hears.
+    /// Starts the election that the controller asked for, once the nominee's own lease promise has
+    /// expired. A mistaken nomination thus cannot depose a leader that the nominee still hears.
     mutating func maybeStartNominated(now: Instant, into effects: inout Effects) {
         guard let pending = nomination else { return }
         if pending.term <= hardState.term || now > pending.until {
@@ -70,7 +70,8 @@ extension Replica {
         maybeWin(now: now, into: &effects)
     }
 
-    /// Starts a real election at `term`. Precondition: above the own term.
+    /// Starts a real election, rather than a pre-vote, at `term`, which must be above the current
+    /// one.
     mutating func campaign(
         term: Term, because reason: LeadershipReason, now: Instant, into effects: inout Effects
     ) {
@@ -146,7 +147,8 @@ extension Replica {
         }
     }
 
-    /// The candidate's own vote counts only once it is durable, like any other.
+    /// Ends the election or pre-vote if a majority has granted it. The candidate's own vote counts
+    /// only once it is durable, like any other.
     mutating func maybeWin(now: Instant, into effects: inout Effects) {
         let isPreVote = role == .preCandidate
         let ownVote = isPreVote || durability.term == hardState.term

@@ -29,8 +29,9 @@ extension Replica {
             to: from)
     }
 
-    /// Adds what the log lacks and replaces what contradicts. False when the entries contradict a
-    /// committed one, or a membership does not decode: then nothing of the message may count.
+    /// Appends the entries that the log lacks, and replaces conflicting ones. Returns false if they
+    /// conflict with a committed entry or a membership does not decode; the whole message must then
+    /// be ignored.
     private mutating func take(_ entries: [LogEntry]) -> Bool {
         var index = 0
         while index < entries.count, entries[index].index <= log.lastIndex {
@@ -73,7 +74,7 @@ extension Replica {
         return true
     }
 
-    /// Takes `from` as the leader of `term`, unless the term is old or this replica leads it.
+    /// Accepts `from` as the leader of `term`, unless the term is old or this replica leads it.
     private mutating func acceptLeader(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Bool {
@@ -176,8 +177,8 @@ extension Replica {
         retention.didShorten(log, into: &effects)
     }
 
-    /// The lowest index above which followers that get a snapshot will ask for entries; nil when no
-    /// follower that answers gets one.
+    /// The lowest index above which the followers that are getting a snapshot will need entries;
+    /// nil if no responsive follower is getting one.
     private func keptForSnapshots(_ now: Instant) -> LogIndex? {
         guard let leadership else { return nil }
         return leadership.followers.compactMap { follower in

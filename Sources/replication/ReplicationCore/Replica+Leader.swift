@@ -42,7 +42,8 @@ extension Replica {
         }
     }
 
-    /// The leader's view of each other member, in order of replica id; empty elsewhere.
+    /// The leader's view of each other member, in order of replica id; empty if this replica is not
+    /// the leader.
     public var progress: [FollowerProgress] {
         guard let leadership else { return [] }
         return leadership.followers.map { follower in
@@ -69,7 +70,7 @@ extension Replica {
         }
     }
 
-    /// The commit index that followers are told, which is limited to what is durable here. Writes
+    /// The commit index that is sent to followers, which is limited to what is durable here. Writes
     /// that this leader could not yet acknowledge are then applied by its successor as leader,
     /// which can report their outcome.
     private var answerable: LogIndex { min(commit, durability.index) }
@@ -110,7 +111,8 @@ extension Replica {
         maybeCommit(now: now, into: &effects)
     }
 
-    /// Returns the follower's index if its response counts in this term. A higher term deposes.
+    /// Returns the follower's index in `followers` if its response counts in this term. A response
+    /// with a higher term deposes this leader.
     private mutating func answeringFollower(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Int? {
@@ -241,7 +243,8 @@ extension Replica {
 
     // MARK: Commit
 
-    /// Commits what a majority holds durably, own-term entries only (Ongaro 2014, section 3.6.2).
+    /// Commits the entries that a majority holds durably, but only up to one of the current term
+    /// (Ongaro 2014, section 3.6.2).
     mutating func maybeCommit(now: Instant, into effects: inout Effects) {
         while let reached = leadership?.held(memberships.current, own: durability.index),
             reached > commit, log.term(at: reached) == term

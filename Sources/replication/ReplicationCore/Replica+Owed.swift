@@ -6,10 +6,10 @@
 import KVBase
 
 extension Replica {
-    /// Whether the replica lacks entries that others may count on it to hold.
+    /// Whether the replica has lost entries that others may count on it to hold.
     public var owesEntries: Bool { owed.map { !log.last.isUpToDate(with: $0) } ?? false }
 
-    /// This replica votes only for a candidate whose log is at least as complete as this.
+    /// The log position that a candidate must have reached to get this replica's vote.
     var electionFloor: LogPosition { owesEntries ? owed ?? log.last : log.last }
 
     /// Discards the log without a restart, as `Restart.engineBehind` does with one.
@@ -27,14 +27,16 @@ extension Replica {
         stateAge = StateAge(seed: jitter.next(), now: now)
     }
 
-    /// Stays out of elections until a reminder arrives, at most as long as a nomination may take.
+    /// Keeps the replica out of elections until the controller confirms its log position
+    /// (`Event.reminded`), at most as long as a nomination may take.
     mutating func awaitReminder(now: Instant) {
         reminderDue = now + tuning.fallbackElectionTimeout
         resetFallback(now)
     }
 
-    /// A disk cannot reveal that it is an old copy, so the controller acts as a witness. `held` is
-    /// committed, so requiring it of candidates excludes no legitimate leader.
+    /// Handles the committed position `held` that the controller remembers for this replica, since
+    /// a disk cannot itself reveal that it is an old copy. Requiring a committed position of
+    /// candidates excludes no legitimate leader.
     mutating func remind(of held: LogPosition, now: Instant, into effects: inout Effects) {
         reminderDue = .origin
         guard !electionFloor.isUpToDate(with: held) else { return }

@@ -9,11 +9,12 @@ import KVBase
 /// entry is committed: a write must not be acknowledged before an earlier read, which would see the
 /// write if it had to be repeated.
 struct QuorumReads: Sendable {
-    /// `index` is the commit index when the read arrived, and `last` the end of the log then.
+    /// A waiting read. `index` is the commit index when it arrived, and `last` the end of the log
+    /// then.
     private typealias Read = (token: UInt64, round: UInt64, index: LogIndex, last: LogIndex)
 
     private var pending: [Read] = []
-    /// The newest round that went out with heartbeats, and the newest a majority answered.
+    /// The newest round that was sent with heartbeats, and the newest that a majority has answered.
     private(set) var sent: UInt64 = 0
     private(set) var confirmed: UInt64 = 0
 
@@ -31,7 +32,7 @@ struct QuorumReads: Sendable {
         pending.append((token, before.round, .none, before.last))
     }
 
-    /// The round to put on heartbeats that leave now.
+    /// Returns the round number for the heartbeats that are sent now.
     mutating func startRound() -> UInt64 {
         if (pending.last?.round ?? 0) > sent { sent += 1 }
         return sent

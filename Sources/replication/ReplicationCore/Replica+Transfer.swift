@@ -7,11 +7,12 @@
 import KVBase
 
 struct Transfer: Sendable {
-    /// Nil selects the most up-to-date voter, because this leader is no longer a voter.
+    /// The new leader. Nil selects the most up-to-date voter, because this leader is no longer a
+    /// voter.
     var target: ReplicaID?
-    /// The leader waits until this time at most for its proposals to be applied.
+    /// The latest time until which the leader waits for its proposals to be applied.
     var drainDeadline: Instant
-    /// Proposals are refused until this time at most.
+    /// The time at which the transfer is abandoned, and proposals are accepted again.
     var deadline: Instant
 
     init(target: ReplicaID?, tuning: Tuning, now: Instant) {

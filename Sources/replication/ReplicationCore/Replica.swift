@@ -36,22 +36,25 @@ public struct Replica: Sendable {
     var jitter: SeededRandom
     var durability: Durability
     public internal(set) var retention = Retention()
-    /// See `RestoredState.owed`. A reminder may raise it, in which case the runtime stores it.
+    /// The end of a log that this replica lost; see `RestoredState.owed`. The controller may raise
+    /// it (`Event.reminded`), in which case the runtime stores it.
     public internal(set) var owed: LogPosition?
-    /// The replica stays out of elections until this time, unless a reminder arrives first.
+    /// The replica stays out of elections until this time, unless `Event.reminded` arrives first.
     var reminderDue = Instant.origin
 
     // Follower: promises and timers.
-    /// Up to here the log is known to equal that of the leader of `term`.
+    /// The index up to which the log is known to equal that of the leader of `term`.
     var matched: LogIndex
     /// Until this time, the replica votes only for `promisedTo`; see `Lease`.
     var promiseUntil: Instant
-    /// A leader may rely on the promise until this time. Invariant: not above `promiseUntil`.
+    /// The time until which a leader may rely on this replica's promise not to vote. Invariant: not
+    /// above `promiseUntil`.
     var boundUntil: Instant
     var promisedTo: ReplicaID = .none
     /// When the replica nominates itself unless it hears from a leader or a controller.
     var fallbackDeadline: Instant
-    /// A nomination that waits until this replica's own promise has run out.
+    /// A nomination by the controller that waits until this replica's own lease promise has
+    /// expired.
     var nomination: (term: Term, until: Instant)?
 
     // Candidate.
@@ -60,15 +63,15 @@ public struct Replica: Sendable {
     /// Why the replica campaigns. After a transfer, it tells voters that the lease is released.
     var candidacy = LeadershipReason.silence
 
-    /// Set exactly while `role` is `.leader`.
+    /// The leader's state, which is set exactly while `role` is `.leader`.
     var leadership: Leadership?
-    /// `storedByAll` at the end of its last leadership.
+    /// The index that was durable on all voters when this replica last stopped leading.
     public internal(set) var lastStoredByAll = LogIndex.none
     public private(set) var mandate = LeaderLeaseState.none
-    /// When `tick` is needed next; `distantFuture` for a replica that only answers.
+    /// When `tick` is needed next; `distantFuture` for a replica that only responds to messages.
     public private(set) var deadline = Instant.distantFuture
 
-    /// Precondition: `Restart` says that the replica may start.
+    /// Starts a replica from its recovered state. Precondition: `Restart` says that it may start.
     public init(
         group: GroupID, id: ReplicaID, tuning: Tuning, restored: RestoredState, seed: UInt64,
         now: Instant
@@ -119,13 +122,13 @@ public struct Replica: Sendable {
         mandate.canServeReads(at: now)
     }
     @inlinable public var lastPosition: LogPosition { log.last }
-    /// The last position whose entry is no longer held.
+    /// The position of the last entry that was compacted out of memory.
     public var compacted: LogPosition { log.compacted }
-    /// The entries after it can be sent, from memory or from spill files.
+    /// The index after which entries can be sent to followers, from memory or from spill files.
     public var logStart: LogIndex { retention.spilled.start(with: log) }
     /// The membership in effect, which is the latest one in the log, committed or not.
     public var membership: Membership { memberships.current }
-    /// Payload bytes of the entries held in memory.
+    /// The total payload size of the entries held in memory.
     public var retainedBytes: Int { log.payloadBytes }
 
     /// Looks up a member's node without copying the membership, since each message needs it.
@@ -134,12 +137,12 @@ public struct Replica: Sendable {
     /// The membership in force at an applied index that is not compacted.
     public func membership(at index: LogIndex) -> Membership { memberships.membership(at: index) }
 
-    /// Whether a complete snapshot at `position` would bring this replica forward. The shell asks
-    /// right before it lets the snapshot replace the engine's state; when false it drops the snapshot.
+    /// Whether a complete snapshot at `position` would bring this replica forward. The runtime asks
+    /// right before the snapshot replaces the engine's state, and otherwise drops it.
     public func needsSnapshot(at position: LogPosition) -> Bool { position.index > delivered }
 
-    /// Handles one event. Effects are added to `effects`; the shell drains them before it feeds the
-    /// next `propose`. Precondition: `now` is not before that of the call before.
+    /// Handles one event, and appends to `effects`, which the runtime must drain before the next
+    /// `propose`. Precondition: `now` never decreases.
     public mutating func step(_ event: Event, now: Instant, into effects: inout Effects) {
         switch event {
         case .message(let from, let message):
@@ -296,7 +299,7 @@ public struct Replica: Sendable {
         if let pending = nomination, pending.term <= hardState.term { nomination = nil }
     }
 
-    /// Whether this replica may have to lead.
+    /// Whether this replica may stand for election: it is a voter, and has lost no entries.
     var isElectable: Bool { memberships.isVoter(id, sinceCommit: commit) && !owesEntries }
 
     /// Switches between follower and learner after memberships changed or were committed.

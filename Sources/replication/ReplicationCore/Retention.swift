@@ -6,9 +6,11 @@ import KVBase
 public struct Retention: Sendable {
     /// The limit on spilled bytes, or nil if spilling is not in use.
     public private(set) var bytesMax: Int?
-    /// Set by the last `Event.compact`: the entries above it were not spilled, and should stay in the durable log.
+    /// The position above which entries should stay in the durable log, because the last
+    /// `Event.compact` did not spill them.
     public private(set) var logHold: LogPosition?
-    /// No member that the log can bring up to date needs entries up to here. `.none` until a leader says so.
+    /// The index up to which no member needs entries, except those that need a snapshot anyway. It
+    /// is `.none` until a leader announces it.
     private(set) var floor = LogIndex.none
     private(set) var spilled = SpilledLog()
     private var lastCheckpoint = LogIndex.none
@@ -16,8 +18,8 @@ public struct Retention: Sendable {
     public var spilledBytes: Int { spilled.byteCount }
     var isEnabled: Bool { bytesMax != nil }
 
-    /// Entries above the result are kept. It never covers the first entry, so that an empty replica
-    /// gets a snapshot instead of the group's history.
+    /// Returns the index above which entries are kept. It never covers the first entry, so that an
+    /// empty replica gets a snapshot instead of the group's history.
     func start(with log: EntryLog) -> LogIndex {
         max(floor, spilled.base ?? log.compacted.index, LogIndex(1))
     }
@@ -40,7 +42,8 @@ public struct Retention: Sendable {
         spilled.removeAll(into: &effects.spills)
     }
 
-    /// The engine is durable up to `checkpoint`, and `log` is about to be compacted.
+    /// Spills the entries that members still need. Call it before `log` is compacted, when the
+    /// engine is durable up to `checkpoint`.
     mutating func willCompact(
         _ log: EntryLog, upTo checkpoint: LogIndex, tuning: Tuning, into effects: inout Effects
     ) {
@@ -63,7 +66,7 @@ public struct Retention: Sendable {
             segmentBytes: tuning.spillSegmentBytes, into: &effects.spills)
     }
 
-    /// Call after `log` was compacted or replaced.
+    /// Removes spill files that no longer connect to `log`, after it was compacted or replaced.
     mutating func didShorten(_ log: EntryLog, into effects: inout Effects) {
         spilled.removeIfDetached(from: log, into: &effects.spills)
     }

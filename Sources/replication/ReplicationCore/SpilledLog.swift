@@ -36,9 +36,11 @@ public struct SpillRead: Hashable, Sendable {
     }
 }
 
-/// File operations. The shell runs them in order, so a read may follow a write that has not finished.
+/// An operation on spill files. The runtime runs them in order, so a read may follow a write that
+/// has not finished.
 public enum SpillTask: Sendable {
-    /// Creates `segment`, or turns `extending` into it.
+    /// Writes entries to a new file for `segment`, or appends them to the file of `extending` and
+    /// renames it.
     case write([LogEntry], segment: SpillSegment, extending: SpillSegment?)
     case read(SpillRead)
     case remove(SpillSegment)
@@ -61,15 +63,17 @@ struct SpilledLog: Sendable {
     private static let entryOverhead = 8
 
     private var segments: [SpillSegment] = []
-    /// False for a file of an earlier process, which may end in a torn write.
+    /// Whether entries may be appended to the last file. They may not if an earlier process wrote
+    /// it, since it may end in a torn write.
     private var canExtendLast = false
     private(set) var byteCount = 0
 
-    /// The files hold the entries above `base`, through `end`.
+    /// The files hold the entries above `base`, through `end`. Both are nil without files.
     var base: LogIndex? { segments.first?.previous.index }
     var end: LogIndex? { segments.last?.last.index }
 
-    /// A follower that has the log up to here can be sent the rest, from files and from `log`.
+    /// Returns the index up to which a follower must have the log so that it can be sent the rest,
+    /// from files and from `log`.
     func start(with log: EntryLog) -> LogIndex {
         min(base ?? log.compacted.index, log.compacted.index)
     }
@@ -156,7 +160,7 @@ struct SpilledLog: Sendable {
         removeOldest(into: &tasks) { _, _ in true }
     }
 
-    /// Restores the invariant after `log` was compacted or replaced.
+    /// Removes all files if they no longer connect to `log`, after it was compacted or replaced.
     mutating func removeIfDetached(from log: EntryLog, into tasks: inout [SpillTask]) {
         guard let last = segments.last?.last, log.term(at: last.index) != last.term else { return }
         removeAll(into: &tasks)

@@ -8,13 +8,14 @@
 import KVBase
 
 struct StateAge: Sendable {
-    /// The most pending proofs. The newest is replaced, so that a slow replica still completes
-    /// some.
+    /// The most entries in `waiting`. Beyond it the newest is replaced, so that a slow replica
+    /// still completes some.
     private static let waitingMax = 8
 
     /// Every write acknowledged before this instant is applied here. `origin` if nothing is proven.
     private(set) var provenAt = Instant.origin
-    /// Instants that are proven once their index is applied. Both values increase along the list.
+    /// Candidates for `provenAt`, each of which becomes valid once its index is applied. Both
+    /// values increase along the list.
     private var waiting: [(moment: Instant, index: LogIndex)] = []
     private let began: Instant
     /// Added to each stamp, so that stamps from an earlier process mean nothing to this one.

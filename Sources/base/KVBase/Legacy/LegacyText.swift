@@ -22,17 +22,17 @@ public enum LegacyText {
         message.contains("no verb \(verb)")
     }
 
-    /// Tests a daemon's `reason` in the security status.
+    /// Whether a daemon's `reason` in the security status says that it has no certificate.
     public static func isMissingCertificate(_ reason: String) -> Bool {
         reason.hasPrefix("has no certificate")
     }
 
-    /// Tests a Redis error reply, whose first word is only `ERR`.
+    /// Whether a Redis error reply, whose code is only `ERR`, says that the table does not exist.
     public static func isMissingTable(_ reply: String) -> Bool { reply.hasSuffix("no such table") }
 
-    /// Tests a log entry that came without an event.
+    /// Whether the text of an event log entry without a typed event reports a refusal.
     public static func isRefusal(_ text: String) -> Bool { text.hasPrefix("refused ") }
 
-    /// Tests a log entry that came without an event.
+    /// Whether the text of an event log entry without a typed event reports the removal of a node.
     public static func isNodeRemoval(_ text: String) -> Bool { text.contains(") is forgotten: ") }
 }
